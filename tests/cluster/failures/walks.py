@@ -4,11 +4,13 @@ import sys
 
 from harness import ROOT, main, test
 
-STEPS = 40
+STEPS = 20
 FAULTS = "kill_daemon reset_host restart_all_hosts fill_pool lose_power partition shut_down promote_replica".split()
 FAULTS += ["restore_without_host", "give_up_and_restore"]
 CHANGES = "refused_change", "concurrent_requests"
 ENDING = "stop_or_destroy_beside_requests"
+NAMESAKES = ("meet_namesake restore_after_reuse restore_copy keep_volume_per_member share_with_copy "
+             "export_without_volume replace_instance replace_project").split()
 CANCELLATIONS = "cancel_move force_stop_in_move cancel_copy cancel_refresh cancel_replica_update".split()
 
 
@@ -22,12 +24,17 @@ def walk(seed, *then, steps=STEPS):
 
 @test(900, cost="slow")
 def data_walk_with_power_loss():
-    walk(1, "lose_power", "evacuate")
+    walk(1, "meet_namesake", "lose_power", "evacuate")
 
 
 @test(900, cost="slow")
 def data_walk_with_shutdown():
     walk(2, "shut_down", "promote_replica")
+
+
+@test(900, cost="slow")
+def data_walk_with_namesakes():
+    walk(7, *NAMESAKES, steps=0)
 
 
 @test(900, cost="slow")

@@ -3,7 +3,7 @@ import contextlib
 
 import machines
 
-from . import checks, guests
+from . import checks, guests, markers, names
 from .model import Instance, Volume
 
 INSTANCES_MAX = 4
@@ -58,26 +58,29 @@ def create(walk, instance, image=None, ephemeral=False):
 
 
 def create_volume(walk, volume):
-    walk.covey(f"storage volume create {volume} --target {volume.member}" + " --type block size=8MiB" * volume.block)
+    walk.covey(f"storage volume create {volume}" + " --type block size=8MiB" * volume.block)
     walk.model.volumes.append(volume)
     return volume
 
 
-def delete(walk, disk):
+def delete(walk, disk, with_volume=False):
     if isinstance(disk, Volume):
         walk.request("DELETE", disk.url())
         walk.model.volumes.remove(disk)
         return
     stop(walk, disk, force=True)
-    walk.request("DELETE", disk.url())
-    walk.model.instances.remove(disk)
-    checks.withdraw(walk, disk)
+    if with_volume and disk.attached:
+        walk.covey(f"delete {disk} --volumes")
+        walk.model.remove(disk)
+    else:
+        walk.request("DELETE", disk.url())
+        walk.model.instances.remove(disk)
 
 
 def attach(walk, instance, volume):
     walk.covey(f"config device add {instance} data disk pool={volume.pool} source={volume.name}"
                + " path=/data" * (not volume.block))
-    instance.attached = volume.key
+    instance.attached = volume.identity
 
 
 def detach(walk, instance):
@@ -102,6 +105,10 @@ def write(walk, instance):
     if volume := walk.model.volume(instance.attached):
         command, files = guests.choose_change(walk.dice, volume.files, "data", f"data/{guests.STAGE}",
                                               walk.new_name("t"))
+        marker = markers.wanted(walk.model, volume)
+        if volume.block and files.get(guests.MARKER) != marker:
+            command += f"; printf {marker.data.decode()} >{guests.MARKER}"
+            files = files | {guests.MARKER: marker}
         script += (f"; {guests.OPEN_BLOCK_VOLUME}{command}; {guests.CLOSE_BLOCK_VOLUME}" if machine
                    else f"; {command}; sync -f data")
         results.append(files)
@@ -110,42 +117,52 @@ def write(walk, instance):
         disk.store(files)
 
 
-@contextlib.contextmanager
-def arriving(walk, copy):
-    """Around the command that creates a copy of an instance. That needs a volume of the recorded name on its member,
-    and gives the volume up afterwards, because a shared volume would keep its instances from moving."""
-    stand_in = None
-    if volume := walk.model.volume(copy.attached):
-        copy.member = volume.location or copy.member
-    elif copy.attached:
-        pool, name = copy.attached
-        stand_in = create_volume(walk, Volume(name, copy.member, pool, block=copy.kind == guests.MACHINE))
-    yield
-    walk.model.instances.append(copy)
-    detach(walk, copy)
-    if stand_in:
-        delete(walk, stand_in)
+def rename_volume(walk, volume, name):
+    with stopped(walk, *walk.model.users(volume)):
+        walk.covey(f"storage volume rename {volume} {name}")
+        volume.name = name
+
+
+def free_members(walk, instance):
+    """The other members to which the instance's volume can follow it."""
+    return [one for one in walk.members if one != instance.member and not walk.model.meets_namesake(instance, one)]
+
+
+def allow_leaving(walk, instance):
+    """Returns the members that can take the instance. If there is none, its volume first gets a name of its own."""
+    if not free_members(walk, instance):
+        rename_volume(walk, walk.model.volume(instance.attached), walk.new_name("v"))
+        walk.take("update_replicas", instance)
+    return free_members(walk, instance)
 
 
 def examine_volume(walk, volume):
     """Lets a guest read a volume that is not attached."""
     kind = guests.MACHINE if volume.block else guests.APPLICATION
     member = volume.location or walk.dice.choice(walk.members)
-    reader = create(walk, Instance(walk.new_name("i"), member, "btrfs", kind=kind))
+    reader = create(walk, Instance(kind=kind, **names.place_instance(walk, member=member, pool="btrfs",
+                                                                     project=volume.project)))
     attach(walk, reader, volume)
     start(walk, reader)
     delete(walk, reader)
 
 
+def has_room(walk, instances=0, volumes=0):
+    return (len(walk.model.instances) + instances <= INSTANCES_MAX
+            and len(walk.model.volumes) + volumes <= VOLUMES_MAX)
+
+
 def admit(walk, copy, keep=True):
     """Checks a new instance or volume. It stays in the walk if there is room, so that copies are copied again."""
+    checks.check_records(walk)
     if isinstance(copy, Volume):
         examine_volume(walk, copy)
         room = len(walk.model.volumes) <= VOLUMES_MAX
     else:
         start(walk, copy)
-        room = len(walk.model.instances) <= INSTANCES_MAX and copy.kind != guests.MACHINE
+        room = (has_room(walk) if copy.attached else len(walk.model.instances) <= INSTANCES_MAX)
+        room = room and copy.kind != guests.MACHINE
+        if copy.attached and markers.update(walk):
+            checks.check_data(walk)
     if not (keep and room):
-        listed = checks.list_names(walk, copy, "snapshots")
-        assert listed == sorted(copy.snapshots), f"{copy.name} has the snapshots {listed}, not {list(copy.snapshots)}"
-        delete(walk, copy)
+        delete(walk, copy, with_volume=True)

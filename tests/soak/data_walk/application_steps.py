@@ -1,6 +1,5 @@
 """Steps with the commands that applications use: access to a volume's files, and launches that create a volume."""
-from . import actions, checks, guests
-from .instance_steps import anywhere
+from . import actions, checks, guests, names
 from .model import Instance, Volume
 from .session import require, step
 from .volume_steps import choose_volume
@@ -13,7 +12,7 @@ def choose_files(walk, instance):
 
 
 def regular_files(volume):
-    return require(sorted(path for path, file in volume.files.items() if not file.target))
+    return require(sorted(path for path, file in volume.files.items() if not file.target and path != guests.MARKER))
 
 
 def argument(volume, path):
@@ -55,13 +54,15 @@ def delete_from_volume(walk, instance):
 def launch_with_filled_volume(walk, instance):
     """The instance becomes an image, whose files in /data must fill the new volume."""
     require(instance.kind == guests.APPLICATION)
-    alias, twin = walk.new_name("image"), Instance(kind=instance.kind, files=instance.files, **anywhere(walk))
-    volume = Volume(walk.new_name("v"), twin.member, twin.pool,
-                    {path: file for path, file in instance.files.items() if path.startswith("data/")})
+    alias = walk.new_name("image")
+    twin = Instance(kind=instance.kind, files=instance.files, **names.place_instance(walk))
+    volume = Volume(files={path: file for path, file in instance.files.items() if path.startswith("data/")},
+                    **names.place_volume(walk, block=False, member=twin.member, pool=twin.pool,
+                                         project=walk.model.volume_project(twin.project)))
     walk.covey(f"publish {instance} --force --alias {alias} --compression none")
     walk.covey(f"launch {alias} {twin} --target {twin.member} -s {twin.pool} --volume {volume.name}:/data")
     walk.covey(f"image delete {alias}")
-    twin.running, twin.attached = True, volume.key
+    twin.running, twin.attached = True, volume.identity
     walk.model.instances.append(twin)
     walk.model.volumes.append(volume)
     checks.publish(walk, twin)

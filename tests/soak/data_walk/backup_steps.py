@@ -4,7 +4,7 @@ import pathlib
 
 import harness
 
-from . import actions, instance_steps, volume_steps
+from . import actions, checks, instance_steps, names, refusals, volume_steps
 from .model import Volume
 from .session import require, step
 
@@ -13,28 +13,51 @@ def backup_file():
     return pathlib.Path(harness.CURRENT.dir, "backup")
 
 
-def import_backup(walk, saved, stored=None, **place):
-    """Creates an instance or a volume from backup_file(), or from `stored`, which is a target and a key."""
-    if isinstance(saved, Volume):
-        copy = saved.copy(**volume_steps.anywhere(walk, saved.block) | place)
+def import_backup(walk, saved, stored=None, **fixed):
+    """Creates an instance or a volume from backup_file(), or from `stored`, which is a target and a key. `saved` is a
+    result of Model.save()."""
+    if isinstance(saved[0], Volume):
+        copy = saved[0].twin(**names.place_volume(walk, saved[0].block, **fixed))
         command = (f"backup import {stored} --storage {copy.pool}" if stored
                    else f"storage volume import {copy.pool} {backup_file()}")
-        walk.covey(f"{command} {copy.name} --target {copy.member}")
+        walk.covey(f"{command} {copy.name} --project {copy.project} --target {copy.member}")
         walk.model.volumes.append(copy)
         return copy
-    copy = saved.copy(**instance_steps.anywhere(walk) | place)
-    command = f"backup import {stored}" if stored else f"import {backup_file()}"
-    with actions.arriving(walk, copy):
-        walk.covey(f"{command} {copy} --storage {copy.pool} --target {copy.member}")
+    copy = walk.model.add_twin(*saved, place=names.place_instance(walk, **fixed))
+    walk.covey(import_command(copy, stored))
     return copy
 
 
-@step(2)
+def import_command(copy, stored=None):
+    command = f"backup import {stored}" if stored else f"import {backup_file()}"
+    return f"{command} {copy} --storage {copy.pool} --target {copy.member}"
+
+
+def import_without_volume(walk, instance, volume, stored=None):
+    """The backup's disk names a volume, which is input. The import attaches a volume of that name only if nobody owns
+    it. The arguments show both objects at the time of the backup."""
+    model = walk.model
+    place = names.place_instance(walk, **({"member": volume.member, "project": instance.project}
+                                          if walk.dice.random() < 0.7 else {}))
+    key = model.volume_project(place["project"]), volume.pool, volume.name
+    found = next((one for one in model.volumes if one.key == key and one.is_on(place["member"])), None)
+    line = import_command(instance.twin(**place), stored)
+    if not found or model.users(found):
+        walk.refused(refusals.FOREIGN if found else refusals.MISSING, line)
+    elif found.block == volume.block:
+        walk.covey(line)
+        copy = model.add_sharer(instance, found, place=place)
+        actions.start(walk, copy)
+        checks.check_all(walk)
+        actions.delete(walk, copy)
+
+
+@step(3)
 def export_and_import(walk, instance):
     disk, optimized = walk.dice.choice(walk.model.disks(instance)), walk.dice.random() < 0.5
     walk.covey("storage volume " * (disk is not instance) + f"export {disk} {backup_file()} --compression "
                + walk.dice.choice(["none", "lz4"]) + " --optimized-storage" * optimized)
-    actions.admit(walk, import_backup(walk, disk, **({"pool": disk.pool} if optimized else {})))
+    actions.admit(walk, import_backup(walk, walk.model.save(disk), **({"pool": disk.pool} if optimized else {})))
 
 
 @step(1.5, atomic=True)
@@ -42,7 +65,7 @@ def back_up_on_member(walk, instance):
     disk, name = walk.dice.choice(walk.model.disks(instance)), walk.new_name("b")
     require(not disk.backups)
     walk.covey(f"query --wait -X POST {disk.url('/backups')} -d", json.dumps({"name": name}))
-    disk.backups[name] = disk.copy()
+    disk.backups[name] = walk.model.save(disk)
 
 
 def import_from_member(walk, disk, name):

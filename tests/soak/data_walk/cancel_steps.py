@@ -7,7 +7,7 @@ from rest import RestError
 
 from . import actions, checks, guests
 from .fault_steps import adopt_outcome, in_background
-from .instance_steps import anywhere, copy_command, create_copy, destinations
+from .instance_steps import copy_command, create_copy, destinations, expect_copy, expect_refresh
 from .session import require, step
 from .volume_steps import create_copy as create_volume_copy, transfer_arguments
 
@@ -48,7 +48,7 @@ def attempt_cancelled(walk, instance, line):
 
 def attempt_move(walk, instance, attempt):
     member, pool = walk.dice.choice(destinations(walk, instance)), walk.dice.choice(walk.hosts.root_pools)
-    require((member, pool) != (instance.member, instance.pool))
+    require((member, pool) != (instance.member, instance.pool) and not walk.model.meets_namesake(instance, member))
     actions.write(walk, instance)
     live = instance.kind == guests.MACHINE and walk.dice.random() < 0.8
     if attempt(f"move {instance}" + " --stateless" * (not live) + f" --target {member}" * (member != instance.member)
@@ -73,20 +73,20 @@ def force_stop_in_move(walk, instance):
 
 @step(1)
 def cancel_copy(walk, instance):
-    require(not instance.attached)
-    twin = instance.copy(**anywhere(walk))
-    if attempt_cancelled(walk, instance, copy_command(instance, twin) + " --stateless"):
-        walk.model.instances.append(twin)
+    twin, line = expect_copy(walk, instance)
+    if attempt_cancelled(walk, instance, line):
         actions.admit(walk, twin, keep=False)
+    else:
+        walk.model.remove(twin)
 
 
 @step(1)
 def cancel_refresh(walk, instance):
-    require(not instance.attached)
     twin = create_copy(walk, instance)
+    checks.check_records(walk)
     actions.write(walk, instance)
     if attempt_cancelled(walk, instance, copy_command(instance, twin) + " --stateless --refresh"):
-        twin.store(instance.files)
+        expect_refresh(walk, instance, twin)
     actions.admit(walk, twin, keep=False)
 
 
@@ -103,5 +103,6 @@ def cancel_volume_refresh(walk, instance):
 @step(1, ceph=False)
 def cancel_replica_update(walk, instance):
     """A later failover or verification examines the replicas."""
+    require(len(actions.free_members(walk, instance)) == len(walk.members) - 1)
     actions.write(walk, instance)
     attempt_cancelled(walk, instance, f"replica update {instance}")

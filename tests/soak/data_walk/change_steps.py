@@ -115,7 +115,7 @@ def concurrent_requests(walk, instance):
                 "snapshot": ("POST", instance.url("/snapshots"), {"name": snapshot})}
     if volume:
         requests |= {"volume note": ("PATCH", volume.url(), {"config": {"user.note": snapshot}}),
-                     "volume snapshot": ("POST", volume.url("/snapshots"), {"name": snapshot})}
+                     "volume snapshot": ("POST", volume.url("/snapshots"), {"name": f"{snapshot}v"})}
     done = send_together(walk, dict(walk.dice.sample(list(requests.items()), len(requests) - 2)))
 
     wait_until_applied(walk, instance)
@@ -124,13 +124,14 @@ def concurrent_requests(walk, instance):
              "snapshot": snapshot in checks.list_names(walk, instance, "snapshots")}
     if volume:
         found |= {"volume note": walk.rest.get(volume.url())["config"].get("user.note") == snapshot,
-                  "volume snapshot": snapshot in checks.list_names(walk, volume, "snapshots")}
+                  "volume snapshot": f"{snapshot}v" in checks.list_names(walk, volume, "snapshots")}
     assert found == {name: name in done for name in found}, (found, done)
     actions.run_script(walk, instance, IS_MOUNTED if "device" in done else f"if {IS_MOUNTED}; then exit 1; fi")
 
-    for name, disk in (("snapshot", instance), ("volume snapshot", volume)):
-        if name in done:
-            walk.request("DELETE", disk.url(f"/snapshots/{snapshot}"))
+    if "snapshot" in done:
+        walk.request("DELETE", instance.url(f"/snapshots/{snapshot}"))
+    if "volume snapshot" in done:
+        walk.request("DELETE", volume.url(f"/snapshots/{snapshot}v"))
     walk.request("PATCH", instance.url(), {"config": {"limits.processes": "", "user.note": ""}})
     walk.request("PATCH", PROFILE, {"config": {"limits.cpu.priority": ""}})
     if "device" in done:
@@ -138,11 +139,20 @@ def concurrent_requests(walk, instance):
     assert settings(walk, instance) == before, (settings(walk, instance), before)
 
 
+def find_member(walk, volume):
+    """After a move that may have failed."""
+    listed = walk.rest.get(f"/1.0/storage-pools/{volume.pool}/volumes/custom?recursion=1&project={volume.project}")
+    member, = ({one["location"] for one in listed if one["name"] == volume.name}
+               - {one.member for one in walk.model.namesakes(volume)})
+    return member
+
+
 @step(1, ceph=False)
 def stop_or_destroy_beside_requests(walk, instance):
     """StopInstance or DestroyInstance comes at a random moment of other requests for a copy of the instance."""
-    require(instance.kind != guests.MACHINE and not instance.attached)
+    require(instance.kind != guests.MACHINE)
     twin = create_copy(walk, instance)
+    checks.check_records(walk)
     actions.start(walk, twin)
     method, delay = walk.dice.choice(["StopInstance", "DestroyInstance"]), walk.dice.uniform(0, 0.5)
     fields = {"force": walk.dice.random() < 0.5} if method == "StopInstance" else {}
@@ -174,11 +184,12 @@ def stop_or_destroy_beside_requests(walk, instance):
     if method == "DestroyInstance":
         refused(404, "not found", walk.rest.get, twin.url())
         walk.model.instances.remove(twin)
-        checks.withdraw(walk, twin)
+        if volume := walk.model.volume(twin.attached):
+            volume.member = find_member(walk, volume)
+            actions.admit(walk, volume, keep=False)
         return
     record = walk.rest.get(twin.url())
     assert record["status"] == "Stopped", (record["status"], [one["id"] for one in operations])
     twin.running = False
     walk.model.place(twin, record["location"])
-    actions.start(walk, twin)
-    actions.delete(walk, twin)
+    actions.admit(walk, twin, keep=False)

@@ -8,7 +8,8 @@ from faults import is_about_the_test_host
 from harness import RestError
 from overlay_cluster import NAME
 
-from . import guests
+from . import guests, markers, names
+from .model import UNNAMED
 from .session import ADDRESS
 
 SECONDS = 90
@@ -37,50 +38,92 @@ def differences(found, expected):
 
 
 def list_instances(walk):
-    return {one["name"]: one for one in walk.rest.get("/1.0/instances?recursion=1&all-projects=true")}
+    return {(one["project"], one["name"]): one for one in walk.rest.get("/1.0/instances?recursion=1&all-projects=true")}
 
 
 def list_names(walk, disk, kind):
     """An update of replicas adds a snapshot to an emptied volume at a time that the model cannot know. Those snapshots
     are left out here; tests/soak/promises checks them."""
-    names = (url.split("?")[0].rpartition("/")[2] for url in walk.rest.get(disk.url(f"/{kind}")))
-    return sorted(name for name in names if not name.startswith("last-contents-"))
+    listed = (url.split("?")[0].rpartition("/")[2] for url in walk.rest.get(disk.url(f"/{kind}")))
+    return sorted(name for name in listed if not name.startswith("last-contents-"))
 
 
 def attached_volume(record):
-    """A recovered copy has a device of the type none instead of a volume that was not in the backup."""
+    """The pool and name. An instance may have a device of the type none instead of a volume that was left out."""
     device = record["devices"].get("data", {"type": "none"})
     return None if device["type"] == "none" else (device["pool"], device["source"])
 
 
+def read_volume_names(model, listed):
+    """Reads the names that covey has chosen for new volumes from the devices of their instances."""
+    for instance in model.instances:
+        volume, record = model.volume(instance.attached), listed.get(instance.key)
+        if volume and volume.name == UNNAMED and record and attached_volume(record):
+            volume.pool, volume.name = attached_volume(record)
+            assert not model.is_taken(volume), \
+                f"the new instance {instance.name} attaches the existing volume {volume}, and none of its own"
+
+
+def read_snapshot_name(volume, listed):
+    added = set(listed) - set(volume.snapshots)
+    if UNNAMED in volume.snapshots and len(added) == 1:
+        volume.snapshots[added.pop()] = volume.snapshots.pop(UNNAMED)
+
+
+def wrong_objects(walk, model):
+    def source(volume):
+        return volume and (volume.pool, volume.name)
+    listed = list_instances(walk)
+    read_volume_names(model, listed)
+    found = {(one["location"], *key): (one["expanded_devices"]["root"]["pool"], one["status"], attached_volume(one))
+             for key, one in listed.items()}
+    expected = {(one.member, *one.key): (one.pool, "Running" if one.running else "Stopped",
+                                         source(model.volume(one.attached))) for one in model.instances}
+    for pool in sorted(set(walk.hosts.file_pools)):
+        volumes = walk.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1&all-projects=true")
+        found |= {(one["location"], one["project"], pool, one["name"]): "a volume"
+                  for one in volumes if "/" not in one["name"]}
+    expected |= {(one.location, *one.key): "a volume" for one in model.volumes}
+    return differences(*({key: value for key, value in records.items() if key[0] not in walk.away}
+                         for records in (found, expected)))
+
+
+def wrong_lists(walk, disk):
+    found = {(str(disk), kind): list_names(walk, disk, kind) for kind in ("snapshots", "backups")}
+    read_snapshot_name(disk, found[str(disk), "snapshots"])
+    return differences(found, {key: sorted(getattr(disk, key[1])) for key in found})
+
+
+def wrong_volumes_of_snapshots(walk, model, instance):
+    """A snapshot shows the present name of its volume. Only a restore shows what it does without that volume."""
+    expected = {name: volume and (volume.pool, volume.name) for name, one in instance.snapshots.items()
+                if model.reaches(instance, volume := model.volume(one.attached)) or not one.attached}
+    listed = walk.rest.get(f"{instance.url('/snapshots')}&recursion=1") if expected else []
+    return [f"the volume of {instance.name}/{text}" for text in
+            differences({one["name"]: attached_volume(one) for one in listed if one["name"] in expected}, expected)]
+
+
+def wrong_ports(walk, model):
+    """A port ends with its instance, and follows it through renames and moves."""
+    found = {f"port {one['listen_port']}": one["target_address"].removeprefix("default/")
+             for one in walk.rest.get(FORWARD)["ports"]}
+    return differences(found, {f"port {one.port}": "/".join(one.key).removeprefix("default/")
+                               for one in model.instances if one.port})
+
+
 def wrong_records(walk, model):
     """Members that are away are left out, because their lost copies are examined when they return."""
-    found, expected = {}, {}
-    for name, one in list_instances(walk).items():
-        if one["location"] not in walk.away:
-            found[one["location"], name] = (one["project"], one["expanded_devices"]["root"]["pool"], one["status"],
-                                            attached_volume(one))
-    for one in model.instances:
-        expected[one.member, one.name] = (one.project, one.pool, "Running" if one.running else "Stopped", one.attached)
-    for pool in sorted(set(walk.hosts.file_pools)):
-        found |= {(one["location"], pool, one["name"]): "a volume" for one in
-                  walk.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1") if "/" not in one["name"]}
-    expected |= {(one.location, *one.key): "a volume" for one in model.volumes}
-    if wrong := differences(*({key: value for key, value in records.items() if key[0] not in walk.away}
-                              for records in (found, expected))):
-        return wrong
-    lists = [(disk, kind) for disk in model.instances + model.volumes if disk.location not in walk.away
-             for kind in ("snapshots", "backups")]
-    return differences({(disk.name, kind): list_names(walk, disk, kind) for disk, kind in lists},
-                       {(disk.name, kind): sorted(getattr(disk, kind)) for disk, kind in lists})
+    def present(disks):
+        return [one for one in disks if one.location not in walk.away]
+    return (wrong_objects(walk, model)
+            or [text for one in present(model.instances + model.volumes) for text in wrong_lists(walk, one)]
+            or [text for one in present(model.instances) for text in wrong_volumes_of_snapshots(walk, model, one)]
+            or wrong_ports(walk, model))
 
 
-def check_volumes_of_snapshots(walk):
-    """After a volume has got another name or pool."""
-    for instance in walk.model.instances:
-        for name, saved in instance.snapshots.items() if instance.member not in walk.away else ():
-            found = attached_volume(walk.rest.get(instance.url(f"/snapshots/{name}")))
-            assert found == saved.attached, f"{instance.name}/{name} attaches {found}, expected {saved.attached}"
+def check_records(walk):
+    eventually(walk, "the records", lambda: wrong_records(walk, walk.model))
+    names.remember(walk)
 
 
 def publish(walk, instance):
@@ -90,12 +133,6 @@ def publish(walk, instance):
     forward["ports"].append({"protocol": "tcp", "listen_port": str(instance.port), "target_port": "80",
                              "target_address": f"{instance.project}/{instance.name}"})
     walk.rest.put(FORWARD, forward)
-
-
-def withdraw(walk, instance):
-    forward = walk.rest.get(FORWARD)
-    walk.rest.put(FORWARD, forward | {"ports": [one for one in forward["ports"]
-                                                if one["listen_port"] != str(instance.port)]})
 
 
 def served_files(walk, instance):
@@ -110,12 +147,20 @@ def check_files(walk, instance):
     eventually(walk, f"the files of {instance.name}", lambda: wrong_files(walk, walk.model, instance))
 
 
-def check_all(walk):
-    """After every step: the records are right, and every running guest serves the right files."""
-    eventually(walk, "the records", lambda: wrong_records(walk, walk.model))
+def check_data(walk):
     for instance in walk.model.instances:
         if instance.running and instance.member not in walk.away:
             check_files(walk, instance)
+    eventually(walk, "the markers", lambda: markers.wrong(walk, walk.model))
+
+
+def check_all(walk):
+    """After every step: the records are right, every running guest serves the right files, and every volume has the
+    right marker. New volumes then get their own markers, which must appear nowhere else."""
+    check_records(walk)
+    check_data(walk)
+    if markers.update(walk):
+        check_data(walk)
 
 
 def wait_for_operations(walk):

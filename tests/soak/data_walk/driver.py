@@ -2,12 +2,12 @@
 import contextlib
 
 from . import (actions, application_steps, backup_steps, cancel_steps, change_steps, checks, failover_steps,
-               fault_steps, import_steps, instance_steps, target_steps, volume_steps)
+               fault_steps, import_steps, instance_steps, namesake_steps, sharing_steps, target_steps, volume_steps)
 from .session import Walk
 
 # Importing these registers their steps.
 STEP_MODULES = (instance_steps, volume_steps, application_steps, backup_steps, target_steps, import_steps,
-                failover_steps, fault_steps, change_steps, cancel_steps)
+                failover_steps, fault_steps, change_steps, cancel_steps, namesake_steps, sharing_steps)
 MACHINE_SEEDS = 10  # multiples of this have a virtual machine, whose steps take ten times as long
 
 
@@ -34,9 +34,10 @@ def finish(walk):
 def run(seed, steps, weights=None, then=(), on_ceph=False):
     """Takes random steps and then those named in `then`. Returns the names of all."""
     walk = Walk(seed, seed % MACHINE_SEEDS == 0, weights or {}, on_ceph)
-    remaining = list(then)
+    remaining, began = list(then), 0
     try:
         while len(walk.taken) < steps or remaining:
+            began = len(walk.taken)
             if instance_steps.missing_kinds(walk):
                 walk.take("launch", None)
             elif len(walk.taken) < steps:
@@ -44,9 +45,11 @@ def run(seed, steps, weights=None, then=(), on_ceph=False):
             else:
                 walk.take(remaining.pop(0), walk.dice.choice(walk.model.instances))
             checks.check_all(walk)
+        began = len(walk.taken)
         finish(walk)
     except Exception as error:
         with contextlib.suppress(Exception):
             walk.note(walk.attempt("admin doctor").stdout)
-        raise AssertionError(f"seed {seed}, step {len(walk.taken)} ({walk.taken[-1]}): {error}") from error
+        steps = ", ".join(walk.taken[began:]) or "the checks"
+        raise AssertionError(f"seed {seed}, step {began + 1} ({steps}): {error}") from error
     return walk.taken

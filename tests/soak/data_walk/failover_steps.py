@@ -8,7 +8,7 @@ from published import plug
 
 from . import actions, checks
 from .backup_steps import check_saved_copies
-from .model import Model
+from .model import Model, new_identity
 from .session import require, step
 
 
@@ -47,11 +47,13 @@ def restore_member(walk, name, instances):
 @step(1)
 def evacuate(walk, instance):
     name, residents = instance.member, walk.model.on(instance.member)
+    for one in residents:
+        actions.allow_leaving(walk, one)
     report = walk.covey(f"cluster evacuate {name} --force")
     walk.away.add(name)
     listed = checks.list_instances(walk)
     for one in residents:
-        walk.model.place(one, listed[one.name]["location"])
+        walk.model.place(one, listed[one.key]["location"])
     assert not walk.model.on(name), f"instances have stayed on {name}:\n{report}"
     work_meanwhile(walk, residents)
     restore_member(walk, name, residents)
@@ -71,7 +73,7 @@ class Outage:
 
     def list_replicas(self):
         """When each was taken, by instance and member."""
-        return {(one.name, replica["location"]): datetime.datetime.fromisoformat(replica["taken_at"]).timestamp()
+        return {(one.key, replica["location"]): datetime.datetime.fromisoformat(replica["taken_at"]).timestamp()
                 for one in self.residents for replica in self.walk.rest.get(one.url("/replicas"))}
 
     def forecast(self):
@@ -79,12 +81,12 @@ class Outage:
         fates = self.walk.rest.get(f"/1.0/cluster/what-if?members={self.name}")["instances"]
         for one in fates:
             self.walk.note(f"  what-if: {one['name']} on {one['target'] or self.name}: {one['reason']}")
-        self.waiting = {one["name"] for one in fates if "replica promote" in one["reason"]}
-        return {one["name"]: one["target"] or self.name for one in fates}
+        self.waiting = {(one["project"], one["name"]) for one in fates if "replica promote" in one["reason"]}
+        return {(one["project"], one["name"]): one["target"] or self.name for one in fates}
 
     def locations(self):
         listed = checks.list_instances(self.walk)
-        return {one.name: listed[one.name]["location"] for one in self.residents}
+        return {one.key: listed[one.key]["location"] for one in self.residents}
 
     def wait_for_healing(self):
         checks.eventually(self.walk, f"{self.name} is not healed",
@@ -92,11 +94,10 @@ class Outage:
 
     def expect_lost_copy(self, instance):
         """The member keeps everything that it had, under other names."""
-        copies = [disk.copy(backups=disk.backups) for disk in self.walk.model.disks(instance)]
+        copies = [disk.twin(name=f"{disk.name}-lost", backups=disk.backups) for disk in self.walk.model.disks(instance)]
         lost = Model(copies[:1], copies[1:])
-        copies[0].name += "-lost"
         for volume in lost.volumes:
-            lost.rename_volume(volume, volume.pool, f"{volume.name}-lost")
+            copies[0].map_volume(instance.attached, volume.identity, others=None)
         self.walk.model.instances += lost.instances
         self.walk.model.volumes += lost.volumes
         self.lost.instances += lost.instances
@@ -139,14 +140,14 @@ class Outage:
         checks.eventually(walk, "the failover", lambda: checks.differences(self.locations(), locations))
         checks.wait_for_operations(walk)
         for instance in self.residents:
-            member = locations[instance.name]
+            member = locations[instance.key]
             if member == self.name:
                 if instance.running:
                     checks.check_doctor_names(walk, instance.name, "instance-down")
-                if instance.name in self.waiting:
+                if instance.key in self.waiting:
                     checks.check_doctor_names(walk, instance.name, "failover-suspended")
                 continue
-            taken = math.inf if lossless or instance.shared else self.replicas[instance.name, member]
+            taken = math.inf if lossless or instance.shared else self.replicas[instance.key, member]
             if not instance.shared:
                 self.expect_lost_copy(instance)
             walk.model.place(instance, member)
@@ -167,7 +168,6 @@ class Outage:
             restore_member(walk, self.name, self.moved)
         walk.away.discard(self.name)
         checks.check_all(walk)
-        checks.check_volumes_of_snapshots(walk)
         for instance in self.lost.instances:
             actions.start(walk, instance)
         for disk in self.lost.instances + self.lost.volumes:
@@ -228,6 +228,8 @@ def shut_down(walk, instance):
     """A host stays off for longer than the healing threshold. Its instances continue elsewhere, and lose nothing."""
     require(not walk.on_ceph or all(disk.shared for one in walk.model.on(instance.member)
                                     for disk in walk.model.disks(one)))
+    for one in walk.model.on(instance.member):
+        actions.allow_leaving(walk, one)
     wait_for_lease(walk, instance.member)
     actions.write(walk, instance)
     outage = Outage(walk, instance.member)
@@ -241,9 +243,9 @@ def shut_down(walk, instance):
 
 @step(0.3, ceph=False)
 def promote_replica(walk, instance):
+    target = walk.dice.choice(actions.allow_leaving(walk, instance))
     walk.take("update_replicas", instance)
     actions.write(walk, instance)
-    target = walk.another(walk.members, instance.member)
     line = f"replica promote {instance} --target {target} --force"
     with without_healing(walk):
         walk.refused("is online", line)
@@ -251,15 +253,16 @@ def promote_replica(walk, instance):
         walk.hosts.power_off(outage.host)
         checks.eventually(walk, f"{outage.name} is online", lambda: member_status(walk, outage.name) == "Online")
         walk.covey(f"{line} --host-is-off")
-        outage.adopt({one.name: target if one is instance else outage.name for one in outage.residents})
+        outage.adopt({one.key: target if one is instance else outage.name for one in outage.residents})
         walk.hosts.boot(outage.host)
         outage.finish()
 
 
 def replace_by_backup(walk, instance, gives_up):
     """The instance continues from a backup under its name, and its member returns with the later writes."""
+    target = walk.dice.choice(actions.allow_leaving(walk, instance))
     walk.take("back_up_to_target", instance)
-    saved, target = walk.model.sets[-1], walk.another(walk.members, instance.member)
+    saved = walk.model.sets[-1]
     actions.write(walk, instance)
     with without_healing(walk):
         outage = Outage(walk, instance.member)
@@ -272,9 +275,11 @@ def replace_by_backup(walk, instance, gives_up):
         outage.expect_lost_copy(instance)
         walk.model.place(instance, target)
         instance.running = True
-        for disk, former in zip(walk.model.disks(instance), saved.disks.values()):
+        if gives_up:  # which has withdrawn the port
+            checks.publish(walk, instance)
+        for disk, former in zip(walk.model.disks(instance), saved.restored()):
             disk.store(former.files)
-            disk.snapshots, disk.backups = former.copy().snapshots, {}
+            disk.snapshots, disk.backups = former.snapshots, {}
         outage.moved.append(instance)
         checks.check_all(walk)
         walk.hosts.boot(outage.host)
@@ -290,7 +295,7 @@ def restore_without_host(walk, instance):
 def give_up_and_restore(walk, instance):
     """The restored instance is a new one, so a rehearsal does not accept the backups of its predecessor."""
     replace_by_backup(walk, instance, gives_up=True)
-    instance.generation += 1
+    instance.identity = new_identity()
     walk.refused("of this very instance", f"backup rehearse {walk.model.sets[-1].target} {instance}")
     walk.take("back_up_to_target", instance)  # the doctor's advice for that failed rehearsal
     walk.take("rehearse", instance)

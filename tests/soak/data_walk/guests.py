@@ -19,6 +19,7 @@ from oci_images import MTIME, base_entries, directory, entry, layer, link, runti
 
 CONTAINER, APPLICATION, MACHINE = "container", "application", "machine"  # also the aliases of their images
 STAGE = ".stage"  # a file is prepared under this name, so that each change is atomic
+MARKER = "data/owner"  # see markers.py
 ANSWER_SECONDS = 20
 
 INIT = """#!/bin/sh
@@ -107,7 +108,8 @@ def choose_change(dice, files, parent, stage, token):
                 files | {f"{parent}/{name}": file})
 
     old_time = f"touch -d @{MTIME}"
-    regular = sorted(path for path, file in files.items() if path.startswith(parent) and not file.target)
+    regular = sorted(path for path, file in files.items() if path.startswith(parent) and path != MARKER
+                     and not file.target)
     kind = dice.choice(["replace", "replace", "sparse", "link"]
                        + ["overwrite", "overwrite", "append", "mode", "owner", "rename", "delete"] * bool(regular))
     if kind == "replace":

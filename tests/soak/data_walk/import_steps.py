@@ -4,7 +4,7 @@ import os
 import foreign
 from oci_images import directory, entry, layer
 
-from . import actions, guests, instance_steps, volume_steps
+from . import actions, guests, names
 from .model import Instance, Volume
 from .session import require, step
 
@@ -26,9 +26,10 @@ def import_data_disk(walk, _):
     raw.write_bytes(layer(directory("data"), entry("data/imported", token)))
     os.truncate(raw, 8 << 20)
     volume = Volume(files={"data/imported": guests.File(token.encode())}, block=True,
-                    **volume_steps.anywhere(walk, block=True))
+                    **names.place_volume(walk, block=True))
     disk = converted(raw, walk.dice.choice(sorted(foreign.FORMATS)))
-    walk.covey(f"storage volume import {volume.pool} {disk} {volume.name} --type=disk --target {volume.member}")
+    walk.covey(f"storage volume import {volume.pool} {disk} {volume.name} --type=disk "
+               f"--project {volume.project} --target {volume.member}")
     walk.model.volumes.append(volume)
 
 
@@ -39,7 +40,7 @@ def import_machine(walk, instance):
     token = walk.new_name("t")
     disk = converted(guests.machine_disk({"work/imported": token}), walk.dice.choice(VIRTIO_FORMATS))
     imported = Instance(kind=guests.MACHINE, files={"work/imported": guests.File(token.encode())},
-                        **instance_steps.anywhere(walk))
+                        **names.place_instance(walk))
     actions.delete(walk, instance)
     walk.covey(f"import {disk} {imported} --storage {imported.pool} --target {imported.member}")
     walk.model.instances.append(imported)

@@ -1,14 +1,9 @@
 """Steps that change or copy an instance."""
-from . import actions, checks, guests
-from .model import Instance, Snapshot
-from .session import PROJECTS, require, step
+from . import actions, checks, guests, names, refusals
+from .model import UNNAMED, Instance, Snapshot, new_identity
+from .session import require, step
 
-WITH_VOLUMES = "--disk-volumes=all-exclusive"
-
-
-def anywhere(walk):
-    return {"name": walk.new_name("i"), "member": walk.dice.choice(walk.members),
-            "pool": walk.dice.choice(walk.hosts.root_pools), "project": walk.dice.choice(PROJECTS)}
+ROOT_ONLY = " --disk-volumes=root"
 
 
 def copy_command(source, copy):
@@ -27,12 +22,12 @@ def missing_kinds(walk):
 def launch(walk, _):
     require(missing_kinds(walk) or len(walk.model.instances) < actions.INSTANCES_MAX)
     kind = walk.dice.choice(missing_kinds(walk) or [guests.CONTAINER, guests.APPLICATION])
-    actions.write(walk, actions.create(walk, Instance(kind=kind, **anywhere(walk))))
+    actions.write(walk, actions.create(walk, Instance(kind=kind, **names.place_instance(walk))))
 
 
 @step(2)
 def delete(walk, instance):
-    actions.delete(walk, instance)
+    actions.delete(walk, instance, with_volume=walk.dice.random() < 0.3)
 
 
 @step(22, degraded=True)
@@ -76,7 +71,7 @@ def change_id_map(walk, instance):
 @step(2, degraded=True)
 def rename(walk, instance):
     with actions.stopped(walk, instance):
-        name = walk.new_name("i")
+        name = names.for_instance(walk, instance.project)
         walk.covey(f"rename {instance} {name}")
         instance.name = name
 
@@ -89,8 +84,12 @@ def destinations(walk, instance):
 def relocate(walk, instance, member, pool):
     require(member in destinations(walk, instance))
     live = instance.kind == guests.MACHINE and (walk.dice.random() < 0.8 or not instance.running)
-    walk.covey(f"move {instance}" + " --stateless" * (not live) + f" --target {member}" * (member != instance.member)
-               + f" --storage {pool}" * (pool != instance.pool))
+    line = (f"move {instance}" + " --stateless" * (not live) + f" --target {member}" * (member != instance.member)
+            + f" --storage {pool}" * (pool != instance.pool))
+    if walk.model.meets_namesake(instance, member):
+        walk.refused(refusals.TAKEN, line)
+        return
+    walk.covey(line)
     walk.model.place(instance, member)
     instance.pool = pool
 
@@ -106,21 +105,46 @@ def move_to_pool(walk, instance):
              walk.another(walk.hosts.root_pools, instance.pool))
 
 
-@step(1.5)
-def move_to_project(walk, instance):
-    project, member = walk.another(PROJECTS, instance.project), walk.dice.choice(destinations(walk, instance))
+def change_project(walk, instance, project, member):
+    line = f"move {instance} --target-project {project}" + f" --target {member}" * (member != instance.member)
     with actions.stopped(walk, instance):
-        walk.covey(f"move {instance} --target-project {project}" + f" --target {member}" * (member != instance.member))
-        instance.project = project
-        walk.model.place(instance, member)
+        if (any(one.key == (project, instance.name) for one in walk.model.instances)
+                or walk.model.meets_namesake(instance, member, project)):
+            walk.refused(refusals.TAKEN, line)
+        else:
+            walk.covey(line)
+            walk.model.place(instance, member, project)
 
 
-@step(8, atomic=True, degraded=True)
-def snapshot(walk, instance):
-    require(len(instance.snapshots) < actions.SNAPSHOTS_MAX)
-    name = walk.new_name("s")
-    walk.covey(f"snapshot {instance} {name}")
+@step(2)
+def move_to_project(walk, instance):
+    change_project(walk, instance, walk.another(walk.model.projects, instance.project),
+                   walk.dice.choice(destinations(walk, instance)))
+
+
+def record_snapshot(walk, instance, name, with_volume):
     instance.snapshots[name] = Snapshot(instance.files, instance.attached)
+    if with_volume and instance.attached:
+        volume = walk.model.volume(instance.attached)
+        instance.snapshots[name].instant = instant = new_identity()
+        volume.snapshots[UNNAMED] = Snapshot(volume.files, instant=instant)
+
+
+def take_snapshot(walk, instance, name, with_volume=True):
+    walk.covey(f"snapshot {instance} {name}" + ROOT_ONLY * (not with_volume))
+    record_snapshot(walk, instance, name, with_volume)
+
+
+@step(12, atomic=True, degraded=True)
+def snapshot(walk, instance):
+    require(all(len(disk.snapshots) < actions.SNAPSHOTS_MAX for disk in walk.model.disks(instance)))
+    take_snapshot(walk, instance, walk.new_name("s"))
+
+
+@step(3, atomic=True, degraded=True)
+def snapshot_root(walk, instance):
+    require(instance.attached and len(instance.snapshots) < actions.SNAPSHOTS_MAX)
+    take_snapshot(walk, instance, walk.new_name("s"), with_volume=False)
 
 
 @step(5, degraded=True)
@@ -131,57 +155,26 @@ def snapshot_unsynced(walk, instance):
     name, token = walk.new_name("s"), walk.new_name("t")
     actions.run_script(walk, instance, f"umask 022; printf {token} >/work/{name}")
     instance.store(instance.files | {f"work/{name}": guests.File(token.encode())})
-    walk.covey(f"snapshot {instance} {name}")
-    instance.snapshots[name] = Snapshot(instance.files, instance.attached)
+    take_snapshot(walk, instance, name)
     actions.run_script(walk, instance, "sync")
 
 
-@step(8, atomic=True, degraded=True)
-def snapshot_with_volume(walk, instance):
-    """The pattern gives the volume's snapshot a name that is never used again."""
-    volume, name = require(walk.model.volume(instance.attached)), walk.new_name("s")
-    require(max(len(instance.snapshots), len(volume.snapshots)) < actions.SNAPSHOTS_MAX)
-    walk.covey(f"storage volume set {volume} snapshots.pattern={name}")
-    if not walk.failures:
-        walk.covey(f"snapshot {instance} {name} {WITH_VOLUMES}")
-        instance.snapshots[name] = Snapshot(instance.files, instance.attached, companion=name)
-        volume.snapshots[name] = Snapshot(volume.files)
-
-
-def find_companion(walk, instance, name):
-    """Returns the volume if it still has the snapshot that was taken with this one, on the instance's member."""
-    saved = instance.snapshots[name]
-    volume = walk.model.volume(saved.attached)
-    return volume if volume and volume.is_on(instance.member) and saved.companion in volume.snapshots else None
-
-
-@step(12, degraded=True)
-def restore_with_volume(walk, instance):
-    """The write before makes both disks differ from their snapshots."""
-    name = walk.dice.choice(require(sorted(name for name, one in instance.snapshots.items() if one.companion)))
-    saved, volume = instance.snapshots[name], find_companion(walk, instance, name)
-    line = f"restore {instance} {name} {WITH_VOLUMES}"
-    if not volume:
-        require(saved.attached == instance.attached)
-        walk.refused("has no snapshot that belongs to", line)
-        return
-    require(walk.model.users(volume) in ([], [instance]))
-    actions.write(walk, instance)
-    walk.covey(line)
-    instance.store(saved.files)
-    volume.store(volume.snapshots[saved.companion].files)
-    instance.attached = saved.attached
+def remove_snapshot(walk, instance, name, with_volume=True):
+    """The volume's snapshot stays while a copy of the instance's snapshot has it too."""
+    def volumes_of(owner, snapshot):
+        found = [walk.model.volume(snapshot.attached), walk.model.volume(owner.attached)]
+        return [one for one in found if one and one.companion(snapshot)]
+    walk.covey(f"delete {instance}/{name}" + ROOT_ONLY * (not with_volume))
+    saved = instance.snapshots.pop(name)
+    volume = next((one for one in volumes_of(instance, saved) if walk.model.reaches(instance, one)), None)
+    if with_volume and volume and not any(one.instant == saved.instant and volume in volumes_of(owner, one)
+                                          for owner in walk.model.instances for one in owner.snapshots.values()):
+        del volume.snapshots[volume.companion(saved)]
 
 
 @step(4, atomic=True, degraded=True)
 def delete_snapshot(walk, instance):
-    name = any_snapshot(walk, instance)
-    volume = find_companion(walk, instance, name)
-    together = bool(volume) and walk.dice.random() < 0.5
-    walk.covey(f"delete {instance}/{name}" + f" {WITH_VOLUMES}" * together)
-    saved = instance.snapshots.pop(name)
-    if together:
-        del volume.snapshots[saved.companion]
+    remove_snapshot(walk, instance, any_snapshot(walk, instance), with_volume=walk.dice.random() < 0.7)
 
 
 @step(2, degraded=True)
@@ -191,22 +184,46 @@ def rename_snapshot(walk, instance):
     instance.snapshots[new_name] = instance.snapshots.pop(name)
 
 
+def roll_back(walk, instance, name, with_volume=True):
+    """A volume that another instance uses is never rolled back."""
+    saved, line = instance.snapshots[name], f"restore {instance} {name}" + ROOT_ONLY * (not with_volume)
+    volume = walk.model.volume_after_restore(instance, saved)
+    require(not (walk.away and volume and walk.model.namesakes(volume)))  # see names.is_free()
+    is_included = with_volume and saved.instant and volume and walk.model.users(volume) in ([], [instance])
+    companion = is_included and volume.companion(saved)
+    if is_included and not companion and volume.identity == saved.attached:
+        walk.refused(refusals.NO_COMPANION, line)
+        return
+    walk.covey(line)
+    instance.store(saved.files)
+    instance.attached = volume and volume.identity
+    if companion:
+        volume.store(volume.snapshots[companion].files)
+
+
 @step(6, atomic=True, degraded=True)
 def restore(walk, instance):
-    name = any_snapshot(walk, instance)
-    saved = instance.snapshots[name]
-    if saved.attached not in (None, instance.attached):
-        volume = walk.model.volume(saved.attached)
-        require(volume and volume.is_on(instance.member) and not walk.model.users(volume))
-    walk.covey(f"restore {instance} {name}")
-    instance.store(saved.files)
-    instance.attached = saved.attached
+    roll_back(walk, instance, any_snapshot(walk, instance))
 
 
-def create_copy(walk, instance, with_snapshots=True):
-    twin = instance.copy(**anywhere(walk), **({} if with_snapshots else {"snapshots": {}}))
-    with actions.arriving(walk, twin):
-        walk.covey(copy_command(instance, twin) + " --stateless" + " --instance-only" * (not with_snapshots))
+@step(10, degraded=True)
+def write_and_restore(walk, instance):
+    """The write makes both disks differ from their snapshots."""
+    name = walk.dice.choice(require(sorted(name for name, one in instance.snapshots.items() if one.attached)))
+    actions.write(walk, instance)
+    roll_back(walk, instance, name, with_volume=walk.dice.random() < 0.7)
+
+
+def expect_copy(walk, instance, with_snapshots=True, **fixed):
+    """Returns the copy, and the command that creates it."""
+    disks = [disk if with_snapshots else disk.copy(snapshots={}) for disk in walk.model.disks(instance)]
+    twin = walk.model.add_twin(*disks, place=names.place_instance(walk, **fixed))
+    return twin, copy_command(instance, twin) + " --stateless" + " --instance-only" * (not with_snapshots)
+
+
+def create_copy(walk, instance, with_snapshots=True, **fixed):
+    twin, line = expect_copy(walk, instance, with_snapshots, **fixed)
+    walk.covey(line)
     return twin
 
 
@@ -215,11 +232,21 @@ def copy(walk, instance):
     actions.admit(walk, create_copy(walk, instance, walk.dice.random() < 0.8))
 
 
+@step(0.5, atomic=True)
+def copy_and_keep(walk, instance):
+    """A later step, or the final checks, will start the copy."""
+    require(instance.kind != guests.MACHINE and len(walk.model.instances) <= actions.INSTANCES_MAX)
+    create_copy(walk, instance)
+
+
 def create_from_snapshot(walk, instance, name):
+    """A volume that the snapshot lacks is copied with its present content."""
     saved = instance.snapshots[name]
-    twin = instance.copy(files=saved.files, attached=saved.attached, snapshots={}, **anywhere(walk))
-    with actions.arriving(walk, twin):
-        walk.covey(copy_command(f"{instance}/{name}", twin))
+    if volume := walk.model.volume_after_restore(instance, saved):
+        volume = volume.copy(files=volume.snapshots.get(volume.companion(saved), volume).files, snapshots={})
+    root = instance.copy(files=saved.files, attached=volume and volume.identity, snapshots={})
+    twin = walk.model.add_twin(root, volume, place=names.place_instance(walk))
+    walk.covey(copy_command(f"{instance}/{name}", twin))
     return twin
 
 
@@ -228,20 +255,29 @@ def copy_snapshot(walk, instance):
     actions.admit(walk, create_from_snapshot(walk, instance, any_snapshot(walk, instance)))
 
 
-@step(1)
+def expect_refresh(walk, instance, twin):
+    refreshed, volume = instance.copy(), walk.model.volume(instance.attached)
+    if volume and not twin.attached:
+        twin.attached = walk.model.add_volume_for(twin, volume).identity
+    refreshed.map_volume(instance.attached, twin.attached)
+    for source, copy in zip([refreshed, volume], walk.model.disks(twin)):
+        copy.store(source.files)
+        copy.snapshots = source.copy().snapshots
+
+
+@step(1.5)
 def refresh(walk, instance):
     """The original and its copy both change before the refresh."""
     twin = create_copy(walk, instance)
+    checks.check_records(walk)
     actions.write(walk, twin)
     actions.stop(walk, twin)
-    walk.take(walk.dice.choice(["snapshot", "delete_snapshot", "rename_snapshot"]), instance)
+    walk.take(walk.dice.choice(["snapshot", "delete_snapshot", "rename_snapshot", "attach_volume"]), instance)
+    checks.check_records(walk)
     actions.write(walk, instance)
     walk.refused("is not a copy", copy_command(twin, instance) + " --stateless --refresh")
     walk.covey(copy_command(instance, twin) + " --stateless --refresh")
-    twin.store(instance.files)
-    twin.snapshots = instance.copy().snapshots
-    twin.attached = checks.attached_volume(walk.rest.get(twin.url()))
-    actions.detach(walk, twin)
+    expect_refresh(walk, instance, twin)
     actions.admit(walk, twin)
 
 
@@ -250,7 +286,7 @@ def publish(walk, instance):
     alias, name = walk.new_name("image"), walk.dice.choice([None, *sorted(instance.snapshots)])
     source, files = (f"{instance}/{name}", instance.snapshots[name].files) if name else (instance, instance.files)
     walk.covey(f"publish {source} --force --alias {alias} --compression none")
-    twin = actions.create(walk, Instance(kind=instance.kind, files=files, **anywhere(walk)), alias)
+    twin = actions.create(walk, Instance(kind=instance.kind, files=files, **names.place_instance(walk)), alias)
     walk.covey(f"image delete {alias}")
     actions.admit(walk, twin)
 
@@ -270,7 +306,13 @@ def rebuild(walk, instance):
 
 @step(6, atomic=True, ceph=False)
 def update_replicas(walk, instance):
-    walk.covey(f"replica update {instance}")
+    """A member with a namesake of the instance's volume gets no replica."""
+    free = actions.free_members(walk, instance)
+    if len(free) == len(walk.members) - 1:
+        walk.covey(f"replica update {instance}")
+    else:
+        require(free)
+        walk.refused(f"Only {len(free)} of 2 replicas", f"replica update {instance}")
 
 
 @step(6, ceph=False)
@@ -279,8 +321,9 @@ def move_live_to_replica(walk, instance):
     require(instance.kind == guests.MACHINE and not instance.backups)
     for name in walk.dice.sample(["update_replicas", "snapshot"], 2):
         walk.take(name, instance)
+        checks.check_records(walk)
         actions.write(walk, instance)
-    source, target = instance.member, walk.another(walk.members, instance.member)
+    source, target = instance.member, walk.dice.choice(require(actions.free_members(walk, instance)))
     walk.covey(f"move {instance} --target {target}")
     walk.model.place(instance, target)
     assert source in (one["location"] for one in walk.rest.get(instance.url("/replicas")))
@@ -288,7 +331,8 @@ def move_live_to_replica(walk, instance):
 
 @step(3, ceph=False)
 def verify_replicas(walk, instance):
+    members = actions.allow_leaving(walk, instance)
     update_replicas(walk, instance)
     listed = walk.rest.get(instance.url("/replicas"))
-    assert sorted([instance.member, *(one["location"] for one in listed if one["usable"])]) == walk.members, listed
+    assert sorted(one["location"] for one in listed if one["usable"]) == members, listed
     walk.covey(f"replica verify {instance}")

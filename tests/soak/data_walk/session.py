@@ -1,5 +1,6 @@
 """One walk: its cluster, its model and its random numbers; and the table of steps."""
 import dataclasses
+import re
 
 import background
 import machines
@@ -9,12 +10,11 @@ from random_session import NotApplicable, Session, require
 from restic_program import use_restic
 from s3_server import S3Server
 
-from . import guests
+from . import guests, names
 from .ceph import CephHosts
 from .hosts import Hosts
-from .model import Model
+from .model import Model, Project
 
-PROJECTS = ("default", "second")
 TARGETS = {"archives": "archive", "incremental": "restic"}  # with their formats
 ADDRESS = f"{NETWORK}.50"
 THRESHOLD_SECONDS = 12
@@ -47,6 +47,7 @@ class Walk(Session):
     def __init__(self, seed, with_machine, weights, on_ceph=False):
         super().__init__(seed)
         self.model = Model()
+        self.recent_keys = []  # see names.py
         self.steps = {name: one for name, one in STEPS.items() if one.ceph in (None, on_ceph)}
         self.weights = {name: one.weight for name, one in STEPS.items()} | weights
         self.kinds = [guests.CONTAINER, guests.APPLICATION] + [guests.MACHINE] * with_machine
@@ -66,25 +67,35 @@ class Walk(Session):
         for kind in self.kinds:
             self.covey(f"image import --alias {kind}", *guests.image_files(kind))
         for line in (
-                f"network create {NAME} bridge.mode=overlay ipv4.address={GATEWAY}/24 ipv4.nat=true ipv6.address=none",
+                f"network create {NAME} bridge.mode=overlay ipv4.address={GATEWAY}/24 ipv4.nat=true ipv6.address=none "
+                "dns.mode=none",  # or else the projects could not have instances of one name
                 f"network forward create {NAME} {ADDRESS} failover=true",
                 f"profile device add default eth0 nic network={NAME} name=eth0",
                 "profile device set default root pool=btrfs",
                 "storage delete default",
-                "profile set default volumes.follow=true"
-                + " replica.members=2 replica.schedule=@yearly" * (not on_ceph),
-                "project create second -c features.images=false -c features.profiles=false "
-                "-c features.storage.volumes=false",
                 f"config set cluster.healing_threshold={self.threshold} backups.compression_algorithm=lz4 "
                 f"cluster.evacuation_parallelism={self.dice.choice([1, 4])}"):
             self.covey(line)
+        if not on_ceph:
+            self.covey("profile set default replica.members=2 replica.schedule=@yearly")
+        for name, has_volumes in zip(names.PROJECTS, (False, True)):
+            self.create_project(name, has_volumes)
+
+    def create_project(self, name, has_volumes):
+        self.covey(f"project create {name} -c features.images=false -c features.profiles=false "
+                   f"-c features.storage.volumes={str(has_volumes).lower()}")
+        self.model.projects[name] = Project(has_volumes)
 
     def volume_pools(self, block):
         return self.hosts.root_pools if block else self.hosts.file_pools
 
     def refused(self, reason, line):
+        """`reason` is a regular expression. The next check finds whatever the command has changed. A step that a fault
+        will interrupt leaves refusals out."""
+        require(self.failures is None)
         result = self.attempt(line)
-        assert result.returncode and reason in result.stderr, f"covey {line} was not refused with {reason!r}"
+        assert result.returncode and re.search(reason, result.stderr), \
+            f"covey {line} was not refused with {reason!r}: {result.stdout}{result.stderr}"
 
     def take(self, name, instance):
         self.note(f"step {len(self.taken) + 1}: {name}")

@@ -3,8 +3,8 @@ import hashlib
 import json
 import shlex
 
-from . import actions, checks, guests, instance_steps
-from .backup_steps import import_backup
+from . import actions, guests, names
+from .backup_steps import import_backup, import_without_volume
 from .model import BackupSet
 from .session import TARGETS, require, step
 
@@ -29,38 +29,34 @@ def back_up_to_target(walk, instance):
     target, disks = walk.dice.choice(list(TARGETS)), walk.model.disks(instance)
     walk.covey(f"backup create {target} {instance}")
     known = {key for saved in walk.model.sets for key in saved.disks}
-    added = {one["name"]: one for key, one in list_backups(walk, target).items() if key not in known}
-    assert set(added) == {disk.name for disk in disks}, f"the target has gained {added}"
+    added = {(one["kind"], one["name"]): one for key, one in list_backups(walk, target).items() if key not in known}
+    wanted = dict(zip(("instance", "volume"), disks))
+    assert set(added) == {(kind, disk.name) for kind, disk in wanted.items()}, f"the target has gained {added}"
     marks = {(one["format"], one["set"]) for one in added.values()}
-    assert marks == {(TARGETS[target], added[instance.name]["key"])}, f"these are not one set: {added}"
-    walk.model.sets.append(BackupSet(target, {added[disk.name]["key"]: disk.copy() for disk in disks}))
+    assert marks == {(TARGETS[target], added["instance", instance.name]["key"])}, f"these are not one set: {added}"
+    walk.model.sets.append(BackupSet(target, walk.model.projects[instance.project],
+                                     {added[kind, disk.name]["key"]: disk.copy() for kind, disk in wanted.items()}))
 
 
 @step(0.7)
 def import_from_target(walk, _):
     saved = walk.dice.choice(require(walk.model.sets))
     key = walk.dice.choice(list(saved.disks))
-    actions.admit(walk, import_backup(walk, saved.disks[key], f"{saved.target} {key}"))
+    if key == saved.key and saved.volume:
+        import_without_volume(walk, saved.instance, saved.volume, f"{saved.target} {key}")
+    else:
+        actions.admit(walk, import_backup(walk, [saved.disks[key]], f"{saved.target} {key}"))
 
 
 def recover_copy(walk, saved, keep=True):
     """The copy and its snapshots attach a volume of their own, or none."""
-    copy = saved.instance.copy(**instance_steps.anywhere(walk))
+    place = names.place_instance(walk)
+    if (place["project"], place["name"]) == saved.instance.key:  # that would be no copy
+        place["name"] = walk.new_name("i")
+    copy = walk.model.add_twin(*saved.disks.values(), place=place)
     walk.covey(f"backup recover {saved.target} {saved.key} {copy.name} --target {copy.member} --storage {copy.pool} "
                f"--target-project {copy.project}")
-    copy.attached, volume = checks.attached_volume(walk.rest.get(copy.url())), None
-    assert bool(copy.attached) == bool(saved.volume), f"{copy.name} attaches {copy.attached}"
-    if saved.volume:
-        assert not walk.model.volume(copy.attached), f"{copy.name} attaches the existing volume {copy.attached}"
-        volume = saved.volume.copy(member=copy.member, pool=copy.pool, name=copy.attached[1])
-        walk.model.volumes.append(volume)
-    for snapshot in copy.snapshots.values():
-        snapshot.attached = copy.attached if snapshot.attached == saved.instance.attached else None
-    walk.model.instances.append(copy)
-    checks.check_volumes_of_snapshots(walk)
-    actions.admit(walk, copy, keep and len(walk.model.volumes) <= actions.VOLUMES_MAX)
-    if volume and copy not in walk.model.instances:
-        actions.admit(walk, volume, keep=False)
+    actions.admit(walk, copy, keep)
 
 
 @step(1)
@@ -69,19 +65,22 @@ def recover_beside(walk, _):
 
 
 def sets_of(walk, instance):
-    return require([saved for saved in walk.model.sets
-                    if (saved.instance.project, saved.instance.name) == (instance.project, instance.name)])
+    return require([saved for saved in walk.model.sets if saved.instance.key == instance.key])
 
 
 @step(3, atomic=True)
 def recover_in_place(walk, instance):
     """Existing snapshots stay, and deleted ones come back."""
     saved = walk.dice.choice(sets_of(walk, instance))
+    line = f"backup recover {saved.target} {saved.key} --in-place"
+    if saved.instance.identity != instance.identity:
+        walk.refused("only has its name", line)
+        return
     require(saved.instance.attached == instance.attached)
-    walk.covey(f"backup recover {saved.target} {saved.key} --in-place")
-    for disk, former in zip(walk.model.disks(instance), saved.disks.values()):
+    walk.covey(line)
+    for disk, former in zip(walk.model.disks(instance), saved.restored()):
         disk.store(former.files)
-        disk.snapshots = former.copy().snapshots | disk.snapshots
+        disk.snapshots = former.snapshots | disk.snapshots
 
 
 def comparison(saved):
@@ -102,7 +101,8 @@ def comparison(saved):
 def rehearse(walk, instance):
     """The check after each step finds whatever the rehearsal leaves or changes."""
     newest = sets_of(walk, instance)[-1]
-    require(newest.instance.generation == instance.generation)
+    require(newest.project == walk.model.projects[instance.project])
+    require([saved for saved in walk.model.sets if saved.instance.identity == instance.identity][-1:] == [newest])
     output = walk.covey(f"backup rehearse {newest.target} {instance} --command",
                         shlex.join(["sh", "-exc", comparison(newest)]))
     assert newest.key in output or walk.failures, f"another backup than {newest.key} was rehearsed: {output}"

@@ -1,13 +1,8 @@
 """Steps that change or copy a custom volume."""
-from . import actions, checks, guests, instance_steps
+from . import actions, checks, guests, names, refusals
 from .instance_steps import any_snapshot
 from .model import CEPH, CEPHFS, Instance, Snapshot, Volume
 from .session import require, step
-
-
-def anywhere(walk, block):
-    return {"name": walk.new_name("v"), "member": walk.dice.choice(walk.members),
-            "pool": walk.dice.choice(walk.volume_pools(block))}
 
 
 def unused_volumes(walk):
@@ -20,21 +15,46 @@ def choose_volume(walk, instance):
 
 def transfer_arguments(source, destination, snapshot=""):
     return (f"{source.pool}/{source.name}{snapshot and '/'}{snapshot} {destination.pool}/{destination.name}"
+            + f" --project {source.project}"
+            + f" --target-project {destination.project}" * (destination.project != source.project)
             + f" --target {source.member}" * (not source.shared)
             + f" --destination-target {destination.member}" * (not destination.shared))
 
 
-@step(7, degraded=True)
+def create_for(walk, instance):
+    block = instance.kind == guests.MACHINE
+    place = names.place_volume(walk, block, member=instance.member, project=walk.model.volume_project(instance.project))
+    return actions.create_volume(walk, Volume(block=block, **place))
+
+
+def move(walk, volume, **place):
+    """Returns False if a namesake has prevented the move."""
+    moved = volume.copy(**place)
+    line = f"storage volume move {transfer_arguments(volume, moved)}"
+    if walk.model.is_taken(moved):
+        walk.refused(refusals.TAKEN, line)
+        return False
+    walk.covey(line)
+    volume.project, volume.pool, volume.member = moved.project, moved.pool, moved.member
+    return True
+
+
+@step(9, degraded=True)
 def attach_volume(walk, instance):
     require(not instance.attached)
-    block = instance.kind == guests.MACHINE
-    unused = [one for one in unused_volumes(walk) if one.block == block]
-    volume = walk.dice.choice(unused) if unused else actions.create_volume(
-        walk, Volume(walk.new_name("v"), instance.member, walk.dice.choice(walk.volume_pools(block)), block=block))
-    if not volume.is_on(instance.member):
-        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(member=instance.member))}")
-        volume.member = instance.member
+    place = {"member": instance.member, "project": walk.model.volume_project(instance.project)}
+    unused = [one for one in unused_volumes(walk)
+              if one.block == (instance.kind == guests.MACHINE) and names.is_free(walk, one.copy(**place))]
+    volume = walk.dice.choice(unused) if unused else create_for(walk, instance)
+    if not walk.model.reaches(instance, volume):
+        move(walk, volume, **place)
     actions.attach(walk, instance, volume)
+
+
+@step(1.5, degraded=True)
+def create_volume(walk, _):
+    require(actions.has_room(walk, volumes=1))
+    actions.create_volume(walk, Volume(**names.place_volume(walk, block=False)))
 
 
 @step(2, degraded=True)
@@ -46,16 +66,15 @@ def detach_volume(walk, instance):
 @step(1.5)
 def run_ephemeral_job(walk, _):
     """The job is deleted when its init exits, also after a move. Its results remain in its volume."""
-    job = actions.create(walk, Instance(kind=guests.CONTAINER, **instance_steps.anywhere(walk)), ephemeral=True)
-    volume = actions.create_volume(walk, Volume(**anywhere(walk, block=False) | {"member": job.member}))
+    job = actions.create(walk, Instance(kind=guests.CONTAINER, **names.place_instance(walk)), ephemeral=True)
+    volume = create_for(walk, job)
     actions.attach(walk, job, volume)
     actions.write(walk, job)
-    walk.take(walk.dice.choice(["move", "move_to_pool", "snapshot"]), job)
+    walk.take(walk.dice.choice(["move", "move_to_pool", "snapshot_root"]), job)
     actions.write(walk, job)
     walk.attempt(f"exec {job} -- kill -PWR 1")  # the exit may end the command
-    checks.eventually(walk, f"{job.name} still exists", lambda: job.name in checks.list_instances(walk))
+    checks.eventually(walk, f"{job.name} still exists", lambda: job.key in checks.list_instances(walk))
     walk.model.instances.remove(job)
-    checks.withdraw(walk, job)
     actions.admit(walk, volume)
 
 
@@ -66,8 +85,9 @@ def share_volume(walk, instance):
     require(volume and volume.pool == CEPHFS)
     require(walk.rest.get(instance.url())["config"].get("security.idmap.isolated") != "true")
     actions.start(walk, instance)
-    other = actions.create(walk, Instance(walk.new_name("i"), walk.another(walk.members, instance.member), "btrfs",
-                                          kind=guests.APPLICATION))
+    place = names.place_instance(walk, member=walk.another(walk.members, instance.member), pool="btrfs",
+                                 project=instance.project)
+    other = actions.create(walk, Instance(kind=guests.APPLICATION, **place))
     actions.attach(walk, other, volume)
     for writer in (other, instance):
         actions.write(walk, writer)
@@ -82,22 +102,19 @@ def delete_volume(walk, _):
 
 @step(2, degraded=True)
 def rename_volume(walk, instance):
-    volume, name = choose_volume(walk, instance), walk.new_name("v")
-    with actions.stopped(walk, *walk.model.users(volume)):
-        walk.covey(f"storage volume rename {volume} {name}")
-        walk.model.rename_volume(volume, volume.pool, name)
-    checks.check_volumes_of_snapshots(walk)
+    volume = choose_volume(walk, instance)
+    place = names.place_volume(walk, volume.block, project=volume.project, pool=volume.pool, member=volume.member)
+    actions.rename_volume(walk, volume, place["name"])
 
 
 @step(2, degraded=True)
 def move_volume_to_pool(walk, instance):
     volume = choose_volume(walk, instance)
-    pool, member = walk.another(walk.volume_pools(volume.block), volume.pool), volume.location or instance.member
+    place = {"pool": walk.another(walk.volume_pools(volume.block), volume.pool),
+             "member": volume.location or instance.member}
+    require(not walk.away or names.is_free(walk, volume.copy(**place)))
     with actions.stopped(walk, *walk.model.users(volume)):
-        walk.covey(f"storage volume move {transfer_arguments(volume, volume.copy(pool=pool, member=member))}")
-        walk.model.rename_volume(volume, pool, volume.name)
-        volume.member = member
-    checks.check_volumes_of_snapshots(walk)
+        move(walk, volume, **place)
 
 
 @step(1, degraded=True)
@@ -136,7 +153,7 @@ def restore_volume(walk, instance):
 
 
 def create_copy(walk, volume, snapshot=""):
-    twin = volume.copy(**anywhere(walk, volume.block))
+    twin = volume.twin(**names.place_volume(walk, volume.block))
     if snapshot:
         twin.files, twin.snapshots = volume.snapshots[snapshot].files, {}
     walk.covey(f"storage volume copy {transfer_arguments(volume, twin, snapshot)}")

@@ -1,0 +1,133 @@
+"""Steps that give the name of an instance, a volume or a project to another one, and then use the references to it."""
+from . import actions, checks, guests, instance_steps, names, target_steps
+from .model import Instance, Volume
+from .session import require, step
+
+
+def own_volume(walk, instance):
+    if not instance.attached:
+        walk.take("attach_volume", instance)
+    return require(walk.model.volume(instance.attached))
+
+
+def create_user(walk, volume, **fixed):
+    """Another instance keeps its data in this new volume."""
+    actions.create_volume(walk, volume)
+    place = names.place_instance(walk, member=volume.member, project=volume.project, **fixed)
+    user = actions.create(walk, Instance(kind=guests.MACHINE if volume.block else guests.APPLICATION, **place))
+    actions.attach(walk, user, volume)
+    actions.write(walk, user)
+    checks.check_all(walk)
+    return user
+
+
+def namesake_of(volume, member):
+    return Volume(volume.name, member, volume.pool, volume.project, block=volume.block)
+
+
+@step(2)
+def meet_namesake(walk, instance):
+    """The instance is copied and moved to a member on which an unrelated volume has the name of its own."""
+    volume, member = own_volume(walk, instance), walk.another(walk.members, instance.member)
+    require(not volume.shared and not volume.block and not instance.backups)
+    user = None if walk.model.meets_namesake(instance, member) else create_user(walk, namesake_of(volume, member))
+    instance_steps.relocate(walk, instance, member, instance.pool)
+    checks.check_all(walk)
+    actions.admit(walk, instance_steps.create_copy(walk, instance, member=member, project=instance.project), keep=False)
+    if user:
+        actions.admit(walk, user)
+
+
+@step(2)
+def restore_after_reuse(walk, instance):
+    """The volume of a snapshot is deleted or renamed, and another instance gets a volume of that name."""
+    volume = own_volume(walk, instance)
+    require(not volume.block)
+    name, namesake = walk.new_name("s"), namesake_of(volume, instance.member)
+    instance_steps.take_snapshot(walk, instance, name, with_volume=walk.dice.random() < 0.5)
+    checks.check_records(walk)
+    actions.detach(walk, instance)
+    if walk.dice.random() < 0.5:
+        actions.delete(walk, volume)
+    else:
+        actions.rename_volume(walk, volume, walk.new_name("v"))
+    user = create_user(walk, namesake)
+    instance_steps.roll_back(walk, instance, name)
+    checks.check_all(walk)
+    instance_steps.remove_snapshot(walk, instance, name)
+    actions.admit(walk, user)
+
+
+@step(1)
+def restore_copy(walk, instance):
+    """The copy's snapshots lead to the copy's volume."""
+    own_volume(walk, instance)
+    name = walk.new_name("s")
+    instance_steps.take_snapshot(walk, instance, name)
+    checks.check_records(walk)
+    actions.write(walk, instance)
+    twin = instance_steps.create_copy(walk, instance)
+    checks.check_records(walk)
+    instance_steps.roll_back(walk, twin, walk.dice.choice([name, *sorted(twin.snapshots)]))
+    checks.check_all(walk)
+    instance_steps.remove_snapshot(walk, instance, name)
+    actions.admit(walk, twin)
+
+
+@step(1)
+def recover_after_reuse(walk, instance):
+    """The instance is deleted with its volume, and comes back after another volume has taken that name."""
+    require(not own_volume(walk, instance).block)
+    walk.take("back_up_to_target", instance)
+    saved = walk.model.sets[-1]
+    actions.delete(walk, instance, with_volume=True)
+    place = {"name": instance.name, "project": instance.project, "member": instance.member, "pool": instance.pool}
+    user = create_user(walk, namesake_of(saved.volume, instance.member), name=walk.new_name("i"))
+    walk.covey(f"backup restore {saved.target} {saved.key} --project {instance.project}"
+               + " --in-place" * walk.dice.randrange(2))
+    restored = walk.model.add_twin(saved.instance, saved.volume, place=place)
+    checks.check_all(walk)
+    target_steps.delete_set(walk, saved)
+    actions.admit(walk, user)
+    actions.admit(walk, restored)
+
+
+@step(1.5)
+def replace_instance(walk, instance):
+    """A new instance gets the name of a deleted one, but its port only on request."""
+    require(instance.port and instance.kind != guests.MACHINE)
+    keep_ports = walk.dice.random() < 0.5
+    walk.covey(f"delete {instance} --force" + " --keep-ports" * keep_ports)
+    walk.model.instances.remove(instance)
+    place = names.place_instance(walk, project=instance.project, name=instance.name)
+    heir = actions.create(walk, Instance(kind=instance.kind, port=instance.port * keep_ports, **place))
+    checks.check_records(walk)
+    actions.write(walk, heir)
+
+
+def empty_project(walk, name):
+    """Its instances move to "default", or are deleted. Ports that are kept must end with the project."""
+    model = walk.model
+    for instance in [one for one in model.instances if one.project == name]:
+        if walk.dice.random() < 0.5:
+            instance_steps.change_project(walk, instance, "default", instance.member)
+        if instance.project == name:
+            walk.covey(f"delete {instance} --force" + " --keep-ports" * (walk.dice.random() < 0.5))
+            model.instances.remove(instance)
+    for volume in [one for one in model.volumes if one.project == name]:
+        actions.delete(walk, volume)
+
+
+@step(1)
+def replace_project(walk, _):
+    """A project is deleted, perhaps after a rename, and a new one gets its name. Its backups stay in the targets."""
+    name = last_name = walk.another(walk.model.projects, "default")
+    empty_project(walk, name)
+    if walk.dice.random() < 0.5:
+        last_name = walk.new_name("p")
+        walk.covey(f"project rename {name} {last_name}")
+    else:
+        walk.covey(f"project delete {name}")
+    walk.create_project(name, has_volumes=walk.dice.random() < 0.5)
+    if last_name != name:
+        walk.covey(f"project delete {last_name}")
