@@ -81,7 +81,7 @@ struct transfer {
     uint32_t *wanted_carried;       /* these three: see TakeMigrationRequest */
     size_t wanted_carried_count;
     bool chooses_carried;
-    bool peer_waits;                /* a session with another server is open */
+    bool peer_waits; /* a session with another server is open */
 
     enum { PASSES_NONE, PASSES_STREAMED, PASSES_FILES } passes; /* see passes.h */
 

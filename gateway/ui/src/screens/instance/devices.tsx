@@ -40,11 +40,7 @@ interface Props {
   instance: Instance;
 }
 
-function attach(
-  instance: Instance,
-  volume: Pick<PoolVolume, "pool" | "name">,
-  options: Config,
-): Promise<unknown> {
+function attach(instance: Instance, volume: Pick<PoolVolume, "pool" | "name">, options: Config): Promise<unknown> {
   return update<Instance, UpdateInstanceRequest>(instanceUrl(instance), (stored) => {
     const stem = volume.name.replace(/[^\w-]+/g, "-").slice(0, DEVICE_NAME_MAX);
     let name = stem;
