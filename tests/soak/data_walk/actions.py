@@ -123,15 +123,30 @@ def rename_volume(walk, volume, name):
         volume.name = name
 
 
+def own_volume(walk, instance):
+    if not instance.attached:
+        walk.take("attach_volume", instance)
+    return walk.model.volume(instance.attached)
+
+
 def free_members(walk, instance):
     """The other members to which the instance's volume can follow it."""
     return [one for one in walk.members if one != instance.member and not walk.model.meets_namesake(instance, one)]
 
 
+def has_namesake(walk, instance):
+    return any(walk.model.meets_namesake(instance, one) for one in walk.members)
+
+
+def give_unique_name(walk, instance):
+    """To its volume."""
+    rename_volume(walk, walk.model.volume(instance.attached), walk.new_name("v"))
+
+
 def allow_leaving(walk, instance):
     """Returns the members that can take the instance. If there is none, its volume first gets a name of its own."""
     if not free_members(walk, instance):
-        rename_volume(walk, walk.model.volume(instance.attached), walk.new_name("v"))
+        give_unique_name(walk, instance)
         walk.take("update_replicas", instance)
     return free_members(walk, instance)
 

@@ -92,7 +92,7 @@ def cancel_refresh(walk, instance):
 
 @step(0.5)
 def cancel_volume_refresh(walk, instance):
-    volume = require(walk.model.volume(instance.attached))
+    volume = actions.own_volume(walk, instance)
     twin = create_volume_copy(walk, volume)
     actions.write(walk, instance)
     if attempt_cancelled(walk, instance, f"storage volume copy --refresh {transfer_arguments(volume, twin)}"):
@@ -103,6 +103,6 @@ def cancel_volume_refresh(walk, instance):
 @step(1, ceph=False)
 def cancel_replica_update(walk, instance):
     """A later failover or verification examines the replicas."""
-    require(len(actions.free_members(walk, instance)) == len(walk.members) - 1)
+    require(not actions.has_namesake(walk, instance))
     actions.write(walk, instance)
     attempt_cancelled(walk, instance, f"replica update {instance}")

@@ -125,7 +125,7 @@ def ask_doctor(walk, _):
     """The cluster repairs whatever the steps so far have left, without a command."""
     for instance in walk.model.instances:
         actions.start(walk, instance)
-        if len(actions.free_members(walk, instance)) < len(walk.members) - 1:  # it would lack a replica
-            actions.rename_volume(walk, walk.model.volume(instance.attached), walk.new_name("v"))
+        if actions.has_namesake(walk, instance):  # it would lack a replica
+            actions.give_unique_name(walk, instance)
     walk.covey(f"cluster wait --timeout {checks.MACHINE_SECONDS}")
     checks.eventually(walk, "the doctor's report", lambda: checks.problems(walk))

@@ -307,12 +307,11 @@ def rebuild(walk, instance):
 @step(6, atomic=True, ceph=False)
 def update_replicas(walk, instance):
     """A member with a namesake of the instance's volume gets no replica."""
-    free = actions.free_members(walk, instance)
-    if len(free) == len(walk.members) - 1:
-        walk.covey(f"replica update {instance}")
+    if actions.has_namesake(walk, instance):
+        require(actions.free_members(walk, instance))
+        walk.refused("Only 1 of 2 replicas", f"replica update {instance}")
     else:
-        require(free)
-        walk.refused(f"Only {len(free)} of 2 replicas", f"replica update {instance}")
+        walk.covey(f"replica update {instance}")
 
 
 @step(6, ceph=False)
@@ -329,10 +328,18 @@ def move_live_to_replica(walk, instance):
     assert source in (one["location"] for one in walk.rest.get(instance.url("/replicas")))
 
 
-@step(3, ceph=False)
-def verify_replicas(walk, instance):
-    members = actions.allow_leaving(walk, instance)
+def check_usable_replicas(walk, instance):
     update_replicas(walk, instance)
     listed = walk.rest.get(instance.url("/replicas"))
-    assert sorted(one["location"] for one in listed if one["usable"]) == members, listed
+    assert sorted(one["location"] for one in listed if one["usable"]) == actions.free_members(walk, instance), listed
+
+
+@step(3, ceph=False)
+def verify_replicas(walk, instance):
+    """A replica beside a namesake gets no updates, so it could not be verified. It recovers after a rename."""
+    if actions.has_namesake(walk, instance):
+        if actions.free_members(walk, instance):
+            check_usable_replicas(walk, instance)
+        actions.give_unique_name(walk, instance)
+    check_usable_replicas(walk, instance)
     walk.covey(f"replica verify {instance}")

@@ -1,20 +1,15 @@
 """Steps that give the name of an instance, a volume or a project to another one, and then use the references to it."""
 from . import actions, checks, guests, instance_steps, names, target_steps
+from .actions import own_volume
 from .model import Instance, Volume
 from .session import require, step
-
-
-def own_volume(walk, instance):
-    if not instance.attached:
-        walk.take("attach_volume", instance)
-    return require(walk.model.volume(instance.attached))
 
 
 def create_user(walk, volume, **fixed):
     """Another instance keeps its data in this new volume."""
     actions.create_volume(walk, volume)
     place = names.place_instance(walk, member=volume.member, project=volume.project, **fixed)
-    user = actions.create(walk, Instance(kind=guests.MACHINE if volume.block else guests.APPLICATION, **place))
+    user = actions.create(walk, Instance(kind=guests.APPLICATION, **place))
     actions.attach(walk, user, volume)
     actions.write(walk, user)
     checks.check_all(walk)
@@ -28,8 +23,10 @@ def namesake_of(volume, member):
 @step(2)
 def meet_namesake(walk, instance):
     """The instance is copied and moved to a member on which an unrelated volume has the name of its own."""
+    require(instance.kind != guests.MACHINE and not instance.backups)
     volume, member = own_volume(walk, instance), walk.another(walk.members, instance.member)
-    require(not volume.shared and not volume.block and not instance.backups)
+    if volume.shared:
+        return
     user = None if walk.model.meets_namesake(instance, member) else create_user(walk, namesake_of(volume, member))
     instance_steps.relocate(walk, instance, member, instance.pool)
     checks.check_all(walk)
@@ -41,8 +38,8 @@ def meet_namesake(walk, instance):
 @step(2)
 def restore_after_reuse(walk, instance):
     """The volume of a snapshot is deleted or renamed, and another instance gets a volume of that name."""
+    require(instance.kind != guests.MACHINE)
     volume = own_volume(walk, instance)
-    require(not volume.block)
     name, namesake = walk.new_name("s"), namesake_of(volume, instance.member)
     instance_steps.take_snapshot(walk, instance, name, with_volume=walk.dice.random() < 0.5)
     checks.check_records(walk)
@@ -77,7 +74,8 @@ def restore_copy(walk, instance):
 @step(1)
 def recover_after_reuse(walk, instance):
     """The instance is deleted with its volume, and comes back after another volume has taken that name."""
-    require(not own_volume(walk, instance).block)
+    require(instance.kind != guests.MACHINE)
+    own_volume(walk, instance)
     walk.take("back_up_to_target", instance)
     saved = walk.model.sets[-1]
     actions.delete(walk, instance, with_volume=True)
