@@ -1,5 +1,5 @@
 """Steps with the commands that applications use: access to a volume's files, and launches that create a volume."""
-from . import actions, checks, guests, names
+from . import actions, checks, guests, names, refusals
 from .model import Instance, Volume
 from .session import require, step
 from .volume_steps import choose_volume
@@ -60,7 +60,11 @@ def launch_with_filled_volume(walk, instance):
                     **names.place_volume(walk, block=False, member=twin.member, pool=twin.pool,
                                          project=walk.model.volume_project(twin.project)))
     walk.covey(f"publish {instance} --force --alias {alias} --compression none")
-    walk.covey(f"launch {alias} {twin} --target {twin.member} -s {twin.pool} --volume {volume.name}:/data")
+    line = f"launch {alias} {twin} --target {twin.member} -s {twin.pool} --volume"
+    if walk.model.namesakes(volume):  # the name means that volume, which is on another member
+        walk.refused(refusals.MISSING, f"{line} {volume.name}:/data")
+        volume.name = walk.new_name("v")
+    walk.covey(f"{line} {volume.name}:/data")
     walk.covey(f"image delete {alias}")
     twin.running, twin.attached = True, volume.identity
     walk.model.instances.append(twin)
