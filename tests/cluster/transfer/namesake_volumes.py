@@ -201,7 +201,7 @@ def upgrade_keeps_volumes_per_member() -> None:
     database.execute("INSERT INTO storage_pools (id, name, driver) VALUES (1, 'local', 'dir')")
     for name, (config, disks) in BEFORE_UPGRADE.items():
         add_instance(database, name, config, disks)
-    database.executescript("\n".join(step.read_text() for step in steps[len(released):]))
+    database.executescript("\n".join(step.read_text() for step in steps if "065" < step.name < "073"))
 
     keys = database.execute("SELECT name, value FROM instances i JOIN instances_config ON instance_id = i.id")
     assert dict(keys) == {"per-member": "false", "follows": "true", "mixed": "false"}
