@@ -490,8 +490,9 @@ int placement_check_rules(const struct placement_member *member, struct error *e
         return (int)err->code;
     }
     if (member->lacks != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Cluster member \"%s\" does not have the storage volume \"%s\"", member->name, member->lacks);
+        error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member \"%s\" does not have the storage volume \"%s\"",
+                  member->name, member->lacks);
+        return error_hint(err, "choose the member that has it, or attach another volume");
     }
     if (member->volume_taken != NULL) {
         return volumes_refuse_namesake(member->name, member->volume_taken, err);

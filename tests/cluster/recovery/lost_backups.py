@@ -142,12 +142,10 @@ def an_export_names_the_volumes_that_it_omits() -> None:
     member, = create_servers(1)
     directory = pathlib.Path(harness.CURRENT.dir)
     run(member, "project create shop -c features.profiles=false", "init --empty plain",
-        "init --empty db --project shop --volume data:/data")
+        "init --empty db --project shop --volume data:/data --volume lists:/lists:ro")
     assert not member.covey("export", "plain", str(directory / "plain.tar.gz")).stderr
     warning = member.covey("export", "db", str(directory / "db.tar.gz"), "--project", "shop").stderr
-    advice, = re.findall(r"^  covey (.*)", warning, re.MULTILINE)
-    member.covey(*(str(directory / word) if word.endswith(".gz") else word for word in shlex.split(advice)))
-    assert (directory / "volume-default-data.tar.gz").exists()
+    assert '"lists" (it is read-only)' in warning and '"data"' not in warning, warning
 
 
 main()

@@ -109,6 +109,8 @@ def launch_names_a_volume_that_exists():
         return member.covey("init", "--empty", name, "--target", "node1", "--volume", "data:/data",
                             "--volume", "data:/again").stderr.count("default/data already exists")
     assert [notes("first"), notes("second")] == [0, 1]
+    elsewhere = refusal(member, "init --empty other --target node2 --volume data:/data")
+    assert "already exists" not in elsewhere and "choose the member that has it" in elsewhere, elsewhere
     run(member, "storage volume create default data --target node2")
     assert notes("third") == 1
 

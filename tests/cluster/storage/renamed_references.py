@@ -72,7 +72,8 @@ def restores_take_no_namesake():
     for volume in ("deleted", "passed", "detached"):
         content(member, volume, "after")
 
-    assert outcomes(member, "s0") == {"deleted": ("deleted", False, "it no longer exists"),
+    gone = "it no longer exists, or did not come along with a copy or import"
+    assert outcomes(member, "s0") == {"deleted": ("deleted", False, gone),
                                       "passed": ("passed", False, "it belongs to another instance"),
                                       "detached": ("detached", True, "")}
     refusal = member.covey("restore", "c1", "s0", "--disk-volumes=all-exclusive", check=False)
@@ -90,6 +91,9 @@ def restores_take_no_namesake():
     warnings = member.covey("restore", "c1", "s0").stderr
     assert "Device deleted stays as it is" in warnings and '"detached" (another instance' in warnings, warnings
     assert [content(member, volume) for volume in ("deleted", "detached")] == ["after", "shared"]
+
+    run(member, "storage volume create default later", "storage volume attach default later c1 /later")
+    assert 'are detached, and keep their data: "later".' in member.covey("restore", "c1", "s0").stderr
 
     # A volume that was shared when the snapshot was taken is attached again.
     run(member, "snapshot c1 s1", "config device remove c1 detached", "restore c1 s1")

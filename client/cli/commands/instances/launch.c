@@ -174,6 +174,13 @@ static bool attaches_same_volume(const struct launch *launch, json_t *devices, c
     return false;
 }
 
+/* False if --target names another member than the volume's. */
+static bool is_reachable(const struct launch *launch, const json_t *volume)
+{
+    const char *target = cli_flag(launch->cli, "target"), *location = json_text(volume, "location");
+    return str_empty(target) || *target == '@' || *location == '\0' || str_eq(target, location);
+}
+
 static void note_existing(const struct launch *launch, json_t *request, const json_t *disk)
 {
     const char *source = json_text(disk, "source");
@@ -191,7 +198,8 @@ static void add_volume_disk(struct launch *launch, json_t *request, const char *
     const int status =
         client_call(launch->client, "StorageVolumes/GetStorageVolume", volume_request(launch, disk, ""), &volume, &why);
     const bool is_missing = status == STATUS_NOT_FOUND;
-    if (status == STATUS_OK || str_eq(why.field, "target")) { /* the latter if several members have one */
+    const bool has_several = str_eq(why.field, "target"); /* on several members */
+    if ((status == STATUS_OK && is_reachable(launch, volume)) || has_several) {
         note_existing(launch, request, disk);
     }
     if (json_object_get(disk, "readonly") == NULL && !has_chosen_owner(volume)) {

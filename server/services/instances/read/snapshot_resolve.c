@@ -183,7 +183,7 @@ static int find_former_volume(const struct resolving *in, const struct resolved_
         return (int)err->code;
     }
     if (bound == NULL || volume == NULL) {
-        *obstacle = "no longer exists";
+        *obstacle = "no longer exists, or did not come along with a copy or import";
         return STATUS_OK;
     }
     if (check_attached(in, volume->id, &is_attached, err) != STATUS_OK ||
@@ -291,6 +291,26 @@ static int resolve_disk(struct resolving *in, const struct device_settings *then
 
 /* ---- the whole ---- */
 
+/* Names the volumes that the instance attaches today, and no longer after the restore. */
+static void find_detached(struct resolving *in)
+{
+    struct spec after = {};
+    spec_overlay(&after, &(struct spec){.devices = in->inherited}, in->arena);
+    spec_overlay(&after, &(struct spec){.devices = in->own}, in->arena);
+    for (size_t i = 0; i < in->now->expanded.devices.count; i++) {
+        const struct device_settings *today = &in->now->expanded.devices.items[i];
+        const char *name = volume_of_device(today, in->arena), *earlier = in->out->detached;
+        bool stays = name == NULL;
+        for (size_t k = 0; k < after.devices.count && !stays; k++) {
+            stays = names_same_volume(today, &after.devices.items[k], in->arena);
+        }
+        if (!stays) {
+            in->out->detached = arena_printf(in->arena, "%s%s\"%s\"", earlier != NULL ? earlier : "",
+                                             earlier != NULL ? ", " : "", name);
+        }
+    }
+}
+
 static int resolve(struct resolving *in, struct error *err)
 {
     const Covey__V1__InstanceSnapshot *record = in->snapshot->was;
@@ -313,6 +333,7 @@ static int resolve(struct resolving *in, struct error *err)
         }
     }
     if (!in->keeps_settings) {
+        find_detached(in);
         out->was->devices = devices_to_map(&in->own, &covey__v1__instance_snapshot__devices_entry__descriptor,
                                            &out->was->n_devices, in->arena);
     }

@@ -39,7 +39,8 @@ struct resolved_snapshot {
     Covey__V1__InstanceSnapshot *was; /* the record, with the devices and profiles that can be restored */
     struct resolved_disk *disks;
     size_t disk_count;
-    const char *kept; /* sentences about the devices and profiles that stay, without the last dot; NULL: none */
+    const char *kept;     /* sentences about the devices and profiles that stay, without the last dot; NULL: none */
+    const char *detached; /* the names of the volumes that a restore detaches, or NULL */
     bool keeps_devices;
 };
 

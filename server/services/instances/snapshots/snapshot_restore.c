@@ -339,6 +339,9 @@ static int restore_root(struct restoring *in, struct error *err)
     if (status == STATUS_OK && in->resolved.kept != NULL) {
         op_warn(in->op, "%s.", in->resolved.kept);
     }
+    if (status == STATUS_OK && in->resolved.detached != NULL) {
+        op_warn(in->op, "These volumes are detached, and keep their data: %s.", in->resolved.detached);
+    }
     if (status == STATUS_OK && in->unchanged != NULL) {
         op_warn(in->op, "These volumes keep their present data: %s.", in->unchanged);
     }
