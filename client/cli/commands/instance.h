@@ -25,9 +25,9 @@ struct console_hooks {
 int cli_console(struct cli *cli, struct covey_client *client, const char *name, const struct console_hooks *hooks,
                 struct error *err);
 /* Copies an instance or snapshot according to the command's flags. If `name` is "", the server generates one. Unless
- * `operation` is NULL, the caller releases *operation. */
+ * `out` is NULL, the caller releases the operation in *out. */
 int copy_instance(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,
-                  const char *name, json_t **operation, struct error *err);
+                  const char *name, json_t **out, struct error *err);
 /* Adds the devices that --device and --storage change to the request's. Their other options are those that the instance
  * would have on the server `to`, with the request's profiles and --target-project. */
 int override_devices(struct cli *cli, struct covey_client *from, const char *source, struct covey_client *to,

@@ -204,6 +204,33 @@ static int is_own_volume_of(struct sql *sql, int64_t id, int64_t user, struct ar
     return STATUS_OK;
 }
 
+int volumes_check_uncovered(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
+                            const struct device_settings *disk, struct arena *arena, struct error *err)
+{
+    const struct device_set one = {(struct device_settings *)disk, 1};
+    struct volume *volume = NULL;
+    size_t count = 0;
+    int64_t user = 0;
+    bool is_owned = false;
+    if (volumes_attached(sql, project, member, &one, arena, &volume, &count, err) != STATUS_OK ||
+        (count > 0 && sql_get_int(sql, &user, err,
+                                  "SELECT coalesce(min(instance_id), 0) FROM instances_disks"
+                                  " WHERE storage_volume_id = ?1 AND instance_id <> ?2",
+                                  "ii", volume->id, instance) != STATUS_OK) ||
+        (user != 0 && is_own_volume_of(sql, volume->id, user, arena, &is_owned, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (!is_owned) {
+        return STATUS_OK;
+    }
+    error_invalid(
+        err, "devices",
+        "Without its own device \"%s\", the instance would get the profile's disk of that name, whose storage "
+        "volume \"%s\" belongs to another instance",
+        disk->name, volume->name);
+    return error_hint(err, "replace the device by one of the type none, or set its source to that volume to share it");
+}
+
 int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
                               int64_t destination, struct arena *arena, bool *out, struct error *err)
 {

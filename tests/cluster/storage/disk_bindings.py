@@ -102,6 +102,18 @@ def start_falls_back_on_the_former_volume():
 
 
 @test(120)
+def copy_does_not_fall_back_on_the_volume_of_a_profile():
+    member = HostCluster(1)[1]
+    run(member, "storage volume create default data", "profile create db", "init --empty a -p default -p db",
+        "snapshot a early", f"profile device add db data {DISK}", "copy a b", "restore b early")
+    assert source(member, "b") == "b-data"
+    for line in ("storage volume detach default b-data b", "config device remove b data"):
+        assert "belongs to another instance" in refusal(member, line)
+    run(member, "config device set b data source=data", "config device remove b data")
+    assert source(member, "b") == "data"
+
+
+@test(120)
 def launch_names_a_volume_that_exists():
     member = HostCluster(2)[1]
 

@@ -20,6 +20,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/own.h"
 #include "without_quorum.h"
 #include <string.h>
 
@@ -212,6 +213,15 @@ static int check_references(struct sql *sql, const struct check *check, struct e
                                 "\"covey storage volume copy --target-project\", or detach it")
                    : (int)err->code;
     }
+    for (size_t i = 0; i < attached.count; i++) {
+        const struct device_settings *disk = &attached.items[i];
+        if (devices_find(&check->own->devices, disk->name) != NULL &&
+            devices_find(&next->own.devices, disk->name) == NULL &&
+            volumes_check_uncovered(sql, next->project_id, next->id, next->member, disk, check->arena, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     return volumes_check_twins(sql, next->project_id, next->member, &changed, all, check->arena, err);
 }
 
@@ -258,10 +268,9 @@ static int check_snapshots(const struct check *check, struct error *err)
         !restriction_blocks(&check->rules, "restricted.snapshots")) {
         return STATUS_OK;
     }
-    return error_because(
-        err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
-        "Project \"%s\" doesn't allow for snapshot creation: leave the snapshots out with --instance-only",
-        admission->next->project);
+    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
+                         "Project \"%s\" doesn't allow for snapshot creation: copy or export it with --instance-only",
+                         admission->next->project);
 }
 
 static int check_restrictions(const struct check *check, struct error *err)

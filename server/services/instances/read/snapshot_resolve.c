@@ -291,6 +291,18 @@ static int resolve_disk(struct resolving *in, const struct device_settings *then
 
 /* ---- the whole ---- */
 
+/* A disk that a profile has got since the snapshot stays as it is today, because its volume may be another instance's. */
+static void keep_later_disks(struct resolving *in, const struct device_set *then)
+{
+    for (size_t i = 0; i < in->inherited.count; i++) {
+        const struct device_settings *disk = &in->inherited.items[i];
+        if (volume_of_device(disk, in->arena) != NULL && devices_find(then, disk->name) == NULL &&
+            devices_find(&in->own, disk->name) == NULL) {
+            keep_device(in, disk->name);
+        }
+    }
+}
+
 /* Names the volumes that the instance attaches today, and no longer after the restore. */
 static void find_detached(struct resolving *in)
 {
@@ -333,6 +345,7 @@ static int resolve(struct resolving *in, struct error *err)
         }
     }
     if (!in->keeps_settings) {
+        keep_later_disks(in, &devices);
         find_detached(in);
         out->was->devices = devices_to_map(&in->own, &covey__v1__instance_snapshot__devices_entry__descriptor,
                                            &out->was->n_devices, in->arena);
