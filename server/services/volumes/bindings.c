@@ -265,7 +265,7 @@ int disks_store(struct sql *sql, int64_t instance, const struct device_set *expa
 static int take_namesakes(struct sql *sql, int64_t instance, struct spec *expanded, struct arena *arena,
                           struct error *err)
 {
-    struct device_set moved;
+    struct device_set moved = {};
     if (disks_for_move(sql, instance, expanded, &expanded->devices, arena, &moved, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -78,7 +78,7 @@ const char *volume_relation_reason(enum volume_relation relation)
     static const char *const REASONS[] = {
         [VOLUME_SHARED] = "another instance attaches it too",
         [VOLUME_EXISTING_DIRECTORY] = "it is an existing directory of an NFS server",
-        [VOLUME_PER_MEMBER] = VOLUMES_FOLLOW " is false",
+        [VOLUME_PER_MEMBER] = (VOLUMES_FOLLOW " is false"),
         [VOLUME_READ_ONLY] = "it is read-only",
         [VOLUME_OWN] = NULL,
     };
@@ -106,12 +106,12 @@ static int list_relations(struct sql *sql, int64_t project, int64_t instance, ui
                           struct error *err)
 {
     struct volume *attached = NULL;
-    *out = NULL;
-    if (volumes_attached(sql, project, member, &expanded->devices, arena, &attached, count, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status = volumes_attached(sql, project, member, &expanded->devices, arena, &attached, count, err);
+    if (status != STATUS_OK) {
+        return status;
     }
+    *out = arena_alloc(arena, (*count + 1) * sizeof **out);
     for (size_t i = 0; i < *count; i++) {
-        *out = arena_grow(arena, *out, i, sizeof **out);
         (*out)[i].volume = &attached[i];
         if (volume_relation_find(sql, &attached[i], instance, expanded, arena, &(*out)[i].relation, err) != STATUS_OK) {
             return (int)err->code;

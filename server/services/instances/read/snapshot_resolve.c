@@ -235,7 +235,7 @@ static int decide_content(const struct resolving *in, struct resolved_disk *disk
         return (int)err->code;
     }
 
-    if (disk->content != 0 && relation != VOLUME_SHARED) {
+    if (disk->volume != NULL && disk->content != 0 && relation != VOLUME_SHARED) {
         disk->outcome = DISK_ROLLS_BACK;
         disk->pool = disk->volume->pool;
         disk->name = disk->volume->name;
@@ -272,7 +272,7 @@ static int resolve_disk(struct resolving *in, const struct device_settings *then
         find_former_volume(in, disk, &disk->volume, &obstacle, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const bool is_still_attached = obstacle == NULL && present != NULL && present->id == disk->volume->id;
+    const bool is_still_attached = disk->volume != NULL && present != NULL && present->id == disk->volume->id;
     if (obstacle == NULL && !in->keeps_settings && devices_find(&in->own, then->name) == NULL) {
         obstacle = resolve_inherited(in, then, is_still_attached);
     }

@@ -193,11 +193,11 @@ static int resolve_snapshot(struct sql *sql, const struct instance *now, const s
                             bool disk_only, struct arena *arena, struct resolved_snapshot *resolved,
                             const Covey__V1__InstanceSnapshot **was, struct error *err)
 {
-    if ((disk_only ? snapshot_resolve_data : snapshot_resolve)(sql, now, snapshot, arena, resolved, err) != STATUS_OK) {
-        return (int)err->code;
+    const int status = (disk_only ? snapshot_resolve_data : snapshot_resolve)(sql, now, snapshot, arena, resolved, err);
+    if (status == STATUS_OK) {
+        *was = disk_only ? present_settings(now, snapshot, arena) : resolved->was;
     }
-    *was = disk_only ? present_settings(now, snapshot, arena) : resolved->was;
-    return STATUS_OK;
+    return status;
 }
 
 struct restoring {
