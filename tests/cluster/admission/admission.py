@@ -44,8 +44,9 @@ RULES = {
     "validity-next": Rule("limits.cpu.priority", {"limits.cpu.priority": "x", "security.nesting": "true"}),
     "quota-last": Rule("nesting is forbidden", {"security.nesting": "true", "limits.memory": "20GiB"}),
 }
-# A restore keeps today's schedule and security keys, so the snapshot's values never reach the instance.
-KEPT_BY_RESTORE = "schedule", "privileged", "quota-last"
+# A restore keeps today's schedule and security keys, and leaves out a NIC whose network is gone, so the snapshot's
+# values never reach the instance.
+KEPT_BY_RESTORE = "schedule", "network", "privileged", "quota-last"
 VOLATILE = Rule(f'Setting "{ORIGIN}"', {ORIGIN: "node2"})
 
 
