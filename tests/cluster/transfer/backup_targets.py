@@ -224,7 +224,7 @@ def check_long_list(member, nas):
 def check_bandwidth(member, data):
     member.covey("backup", "target", "edit", "nas", "bandwidth_limit=4Mbit")
     for label, *arguments in (("Uploading c1: ", "create", "nas", "c1"),
-                              ("Downloading: ", "import", "nas", "c1", "slow")):
+                              ("Downloading: ", "import", "nas", "c1", "slow", "--share-volumes")):
         began = time.monotonic()
         output = on_terminal(member, *arguments)
         assert time.monotonic() - began >= len(data) / 500_000 and label in output and "Error" not in output, output
