@@ -56,7 +56,8 @@ def back_up(member: Member, url: str, **fields: Any) -> str:
 
 
 def restore(member: Member, key: str, name: str, **fields: str) -> None:
-    member.rest.post(f"{TARGET}/import", {"key": key, "name": name, **fields}, timeout=SECONDS)
+    """An instance gets only its root disk, and shares the volumes of its original."""
+    member.rest.post(f"{TARGET}/import", {"key": key, "name": name, "share_volumes": True, **fields}, timeout=SECONDS)
 
 
 def query(action: str, key: str, **fields: str) -> str:

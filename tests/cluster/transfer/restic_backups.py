@@ -77,7 +77,7 @@ def check_states(cluster, member, snapshots, exports):
     restore(member, key, "copy")
     if exports:
         member.covey("storage", "volume", "import", "own", export(member, volume_key), "exported")
-        member.covey("import", export(member, key), "exported")
+        member.covey("import", export(member, key), "exported", "--share-volumes")
     for name in ("copy", "exported")[:1 + exports]:
         for snapshot, (root, data) in states.items():
             assert_same(root, describe(f"{root_of(member, name, snapshot)}/root/files"))
