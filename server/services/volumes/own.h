@@ -57,8 +57,8 @@ int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64
  * one of them is another instance's own volume, unless volumes.follow is false. */
 int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
                               int64_t destination, struct arena *arena, bool *out, struct error *err);
-/* For a profile's disk that an own device of the instance has hidden so far: INVALID_ARGUMENT if it would attach another
- * instance's own volume, as that of a copy's original. */
+/* For a profile's disk that an own device of the instance has hidden so far: INVALID_ARGUMENT if it would attach
+ * another instance's own volume, as that of a copy's original. */
 int volumes_check_uncovered(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
                             const struct device_settings *disk, struct arena *arena, struct error *err);
 /* The project whose volumes the instances of this one attach. */

@@ -291,7 +291,7 @@ static int resolve_disk(struct resolving *in, const struct device_settings *then
 
 /* ---- the whole ---- */
 
-/* A disk that a profile has got since the snapshot stays as it is today, because its volume may be another instance's. */
+/* A disk that a profile has got since the snapshot stays as it is today: its volume may be another instance's. */
 static void keep_later_disks(struct resolving *in, const struct device_set *then)
 {
     for (size_t i = 0; i < in->inherited.count; i++) {
