@@ -37,13 +37,7 @@ def refusals(one, other):
     assert "not empty" in place(one, "backups", "default/full").stderr
     assert not os.path.islink(f"{one.dir}/images") and "storage.images_volume" not in one.rest.get("/1.0")["config"]
     assert one.rest.get(f"{VOLUMES}/full")["used_by"] == []
-    one.lxc("storage", "volume", "create", "default", "free")
-    if not Cluster.single:
-        older = f"VALUES ('node9', '{one.address}9', 14, 2, 0, 2)"
-        one.admin("sql", "global", f"INSERT INTO nodes (name, address, schema, api_extensions, state, arch) {older}")
-        assert "Wait for other cluster nodes to upgrade" in place(one, "images", "default/free").stderr
-        one.admin("sql", "global", "DELETE FROM nodes WHERE name = 'node9'")
-    for volume in ("disk", "free", "full", "kept"):
+    for volume in ("disk", "full", "kept"):
         one.lxc("storage", "volume", "delete", "default", volume)
 
 

@@ -411,7 +411,7 @@ def xfs_pool_is_on_disks_and_is_recreated() -> None:
     assert used.content() == "ext4"
     for member in (first, second):
         first.covey("storage", "create", "plain", "dir", "size=400MiB", "--target", member.name)
-    assert "size has no effect" in first.covey("storage", "create", "plain", "dir").stderr
+    fails(first, "has a size only with dir.filesystem=xfs", "storage", "create", "plain", "dir")
     first.covey("storage", "delete", "plain")
     first.covey("storage", "create", "fast", "dir", "size=400MiB", "--target", first.name)
     first.covey("storage", "create", "fast", "dir", f"source={disk.path}", "--target", second.name)

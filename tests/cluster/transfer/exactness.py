@@ -306,7 +306,8 @@ def automatic_work_on_replicas_fails_no_request():
             with contextlib.suppress(RestError):
                 first.rest.get(f"{url}/wait?timeout=5")
             assert first.rest.get(url)["status_code"] < 200, "the update has read a volume during its restore"
-            subject.covey("snapshot", "c1", "meanwhile")  # the waiting update does not hold the instance up
+            # The waiting update does not hold the instance up. Its volume is busy with the restore.
+            subject.covey("snapshot", "c1", "meanwhile", "--disk-volumes=root")
         client.result()
     wait(operation)
     subject.check_replica([late[0], early[1]], second)
