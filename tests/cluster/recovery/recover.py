@@ -222,7 +222,10 @@ def recover_with_faults():
     holder.covey("storage", "volume", "detach", "default", "data", "web")
     holder.covey("storage", "volume", "rename", "default", "data", "former")
     holder.covey("storage", "volume", "create", "default", "data", "--target", holder.name)
-    recover(holder, "web", "--in-place", fails="not the one that was backed up")
+    recover(holder, "web", "--in-place")
+    volumes = holder.rest.get("/1.0/storage-pools/default/volumes/custom?recursion=1")
+    users = {one["name"]: one["used_by"] for one in volumes if one["location"] == holder.name}
+    assert (users["data"], users["former"], users["web-data"]) == ([], [], ["/1.0/instances/web"]), users
 
 
 main()
