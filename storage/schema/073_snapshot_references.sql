@@ -83,7 +83,10 @@ WITH RECURSIVE items (snapshot, field, position, item) AS (
     WHEN 0 THEN (SELECT CASE count(*) WHEN 1 THEN min(v.id) END FROM storage_pools p
                  JOIN storage_volumes v INDEXED BY volumes_to_bind ON v.storage_pool_id = p.id
                  WHERE v.type = 2 AND v.term = 0 AND p.name = n.pool AND v.name = n.name AND v.project_id = o.volumes
-                   AND (v.node_id = i.node_id OR p.driver IN ('ceph', 'cephfs', 'nfs')))
+                   AND (v.node_id = i.node_id OR p.driver IN ('ceph', 'cephfs', 'nfs'))
+                   -- A volume that is newer than the snapshot only has the name, unless the instance attaches it.
+                   AND (v.creation_date <= s.creation_date OR v.id IN
+                        (SELECT storage_volume_id FROM instances_disks WHERE instance_id = i.id)))
     WHEN 1 THEN coalesce( -- type 3 is OVN, which is never a parent, and which other projects do not see
                  (SELECT id FROM networks WHERE name = n.name AND project_id = o.networks AND NOT n.is_parent),
                  (SELECT id FROM networks WHERE name = n.name AND project_id = 1 AND type <> 3))

@@ -19,6 +19,8 @@ static const char OBJECTS[] =
     "INSERT INTO storage_volumes (id, storage_pool_id, node_id, project_id, type, name, volume) VALUES"
     " (1, 1, 101, 1, 2, 'data', 'a'), (2, 1, 102, 1, 2, 'data', 'b'), (3, 1, 101, 2, 2, 'data', 'c'),"
     " (4, 2, 102, 1, 2, 'far', 'd'), (5, 2, 101, 1, 2, 'sales', 'e'), (6, 1, 101, 1, 2, 'orders', 'f');"
+    "INSERT INTO storage_volumes (id, storage_pool_id, node_id, project_id, type, name, volume, creation_date) VALUES"
+    " (70, 1, 101, 1, 2, 'gone', 'later', 9000000000000000000);" /* a namesake that is newer than the snapshots */
     "INSERT INTO networks (id, project_id, name) VALUES (1, 1, 'net'), (2, 1, 'renamed');"
     "INSERT INTO networks_acls (id, project_id, name, content) VALUES (1, 1, 'open', ''), (2, 1, 'closed', '');"
     "INSERT INTO profiles (id, project_id, name) VALUES (11, 1, 'web'), (12, 2, 'web');"
