@@ -159,7 +159,8 @@ def upgrade_binds_what_each_name_means():
         return member.covey("doctor", check=False).stdout
     member.restart()  # each new leader examines the instances
     wait_until(lambda: "covey config device remove h data" in report(), 60, "the dangling name")
-    run(member, "config device remove h data")
+    assert "belongs to another instance" in refusal(member, "config device remove h data")  # the profile's is c's
+    run(member, "delete c", "config device remove h data")
     wait_until(lambda: "covey config device remove h data" not in report(), 60, "the end of the problem")
 
 
