@@ -11,6 +11,7 @@
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/snapshots/references.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/unused_failover.h"
 #include <stdlib.h>
 #include <string.h>
@@ -136,7 +137,7 @@ static int record_failover(struct sql *sql, const struct switchover *work, struc
     struct unused_failover record = {.instance = in->instance,
                                      .lost = changed->left_instance,
                                      .member = in->from,
-                                     .taken_ns = work->chosen->taken_ns,
+                                     .lineage = work->chosen->lineage,
                                      .is_lossless = work->choice.chosen->lossless,
                                      .may_return = !in->gone && work->chosen->state != REPLICA_HELD,
                                      .volume_count = changed->followers.count};
@@ -158,11 +159,11 @@ static int record_further_switch(struct sql *sql, const struct switchover *work,
                                  struct error *err)
 {
     struct failover_switch *in = work->in;
-    const bool is_older = work->chosen->taken_ns < record->taken_ns;
+    const bool is_older = !lineage_contains(work->chosen->lineage, record->lineage);
     record->failed = arena_grow(in->arena, record->failed, record->failed_count, sizeof *record->failed);
     record->failed[record->failed_count++] = work->now->member;
     if (is_older) {
-        record->taken_ns = work->chosen->taken_ns;
+        record->lineage = work->chosen->lineage;
         record->is_lossless = false;
     }
     if (unused_failover_store(sql, record, err) != STATUS_OK) {
@@ -296,7 +297,7 @@ static int leave_failed_copy(struct sql *sql, const struct switchover *work, con
                              struct error *err)
 {
     struct failover_switch *in = work->in;
-    if (work->chosen->taken_ns >= record->taken_ns && work->choice.chosen->missing_snapshots == 0) {
+    if (lineage_contains(work->chosen->lineage, record->lineage) && work->choice.chosen->missing_snapshots == 0) {
         return replica_exchange(sql, work->now, &work->choice, err) == STATUS_OK ? take_root(sql, work, err)
                                                                                  : (int)err->code;
     }

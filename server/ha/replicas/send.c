@@ -23,6 +23,7 @@
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/unsearched.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
 #include <stdlib.h>
@@ -52,6 +53,7 @@ struct sending {
     struct last_contents contents;
     char source[37]; /* the snapshot that is sent */
     struct replica_date date;
+    const char *lineage; /* of that snapshot */
     const char *consistency;
     struct sent_volumes volumes;
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
@@ -137,8 +139,9 @@ static int write_forget(struct sql *sql, void *ud, struct buf *result, struct er
 
 static int write_source(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct sending *in = ud;
+    struct sending *in = ud;
     if (write_forget(sql, ud, result, err) != STATUS_OK || /* discards the volumes of an earlier run */
+        lineage_take(sql, in->instance->id, op_arena(in->op), &in->lineage, err) != STATUS_OK ||
         copy_add(sql, instance_owner(in->instance), VOLUME_SNAPSHOT, in->instance->member, in->source, op_uuid(in->op),
                  err) != STATUS_OK) {
         return (int)err->code;
@@ -335,6 +338,7 @@ static int insert_replica(struct sql *sql, const struct arriving *to, const stru
                                 .member = to->there.member,
                                 .pool_id = to->there.pool_id,
                                 .volume = part->target->id,
+                                .lineage = to->in->lineage,
                                 .taken_ns = to->in->date.taken_ns,
                                 .ahead_ns = to->in->date.ahead_ns,
                                 .rest_mark = to->in->date.rest_mark,

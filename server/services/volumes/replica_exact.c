@@ -1,6 +1,8 @@
 /* See replica_exact.h. */
 #include "replica_exact.h"
 
+#include "lineages.h"
+#include "proto/core/cleanup.h"
 #include "server/model/backups/consistency.h"
 #include <inttypes.h>
 #include <string.h>
@@ -26,14 +28,21 @@ bool replica_part_is_empty(const struct replica *root, int64_t of)
 
 static int store_evidence(struct sql *sql, const struct replica *row, struct error *err)
 {
+    AUTO(arena_clear) struct arena arena;
+    const char *lineage = row->lineage;
+    arena_init(&arena);
     if (row->snapshot != 0) {
         return STATUS_OK;
     }
+    if (lineage == NULL && lineage_take(sql, row->instance, &arena, &lineage, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return sql_exec(sql, err,
-                    "UPDATE instances_replicas SET ahead = ?2, rest_mark = ?3, fingerprint = ?4, empty_parts = ?5"
-                    " WHERE volume = ?1",
-                    "siiss", row->volume, row->ahead_ns, row->rest_mark,
-                    row->fingerprint != NULL ? row->fingerprint : "", row->empty_parts != NULL ? row->empty_parts : "");
+                    "UPDATE instances_replicas SET ahead = ?2, rest_mark = ?3, fingerprint = ?4, empty_parts = ?5,"
+                    " lineage = ?6 WHERE volume = ?1",
+                    "siisss", row->volume, row->ahead_ns, row->rest_mark,
+                    row->fingerprint != NULL ? row->fingerprint : "", row->empty_parts != NULL ? row->empty_parts : "",
+                    lineage);
 }
 
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err)

@@ -16,7 +16,7 @@ static inline bool replica_predates_evidence(const struct replica *root)
 }
 /* Whether the update that wrote this replica found the custom volume `of`, or the root for 0, entirely empty. */
 bool replica_part_is_empty(const struct replica *root, int64_t of);
-/* Inserts the row of a root or a snapshot. */
+/* Inserts the row of a root or a snapshot. A root without a lineage has all writes that the instance has now. */
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
 /* Describes the replica `id` of the transfer's volume, as its destination knows it. */
 Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id);

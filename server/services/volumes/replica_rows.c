@@ -1,5 +1,6 @@
 #include "replica_rows.h"
 
+#include "lineages.h"
 #include "proto/core/cleanup.h"
 #include "replica_parts.h"
 #include "server/model/backups/consistency.h"
@@ -11,7 +12,7 @@
     " AND (?3 = 0 OR r.node_id = ?3)"
 #define LOAD                                                                                                           \
     "SELECT r.id, r.instance_id, r.snapshot_id, r.storage_pool_id, r.taken_date, r.node_id, r.volume, n.name,"         \
-    " r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts"                                      \
+    " r.state, r.consistency, r.ahead, r.rest_mark, r.fingerprint, r.empty_parts, r.lineage"                           \
     " FROM instances_replicas r JOIN nodes n ON n.id = r.node_id WHERE " CHOSEN                                        \
     " ORDER BY r.taken_date DESC, r.node_id, r.id"
 #define ORPHAN                                                                                                         \
@@ -41,7 +42,8 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
                                               .ahead_ns = sql_int(s, 10),
                                               .rest_mark = sql_int(s, 11),
                                               .fingerprint = arena_strdup(arena, sql_text(s, 12)),
-                                              .empty_parts = arena_strdup(arena, sql_text(s, 13))};
+                                              .empty_parts = arena_strdup(arena, sql_text(s, 13)),
+                                              .lineage = arena_strdup(arena, sql_text(s, 14))};
     }
     return sql_done(s, err);
 }
@@ -55,7 +57,50 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
 #define DROP "DELETE FROM instances_replicas AS r WHERE "
 static_assert(VOLUME_ROOT == 0 && VOLUME_SNAPSHOT == 2, "numbers in NOTE");
 
-int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err)
+bool replica_exceeds(const struct replica *root, const char *lineage)
+{
+    return !replica_is_missing(root) && !lineage_contains(lineage, root->lineage);
+}
+
+/* A snapshot's row counts as its root's. */
+static int check_replaceable(struct sql *sql, const struct replica_filter *filter, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct replica *rows = NULL;
+    size_t count = 0;
+    int64_t root = 0;
+    const char *own = NULL;
+    arena_init(&arena);
+    const int status = sql_get_int(sql, &root, err,
+                                   "SELECT coalesce(max(o.id), 0) FROM instances_replicas r JOIN instances_replicas o"
+                                   " ON o.instance_id = r.instance_id AND o.node_id = r.node_id AND o.snapshot_id = 0"
+                                   " WHERE r.id = ?1",
+                                   "i", filter->id);
+    if (status != STATUS_OK || (root == 0 && filter->member == 0)) {
+        return status;
+    }
+    if (replicas_load(sql, &(struct replica_filter){root, filter->instance, filter->member}, &arena, &rows, &count,
+                      err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].snapshot != 0) {
+            continue;
+        }
+        if (lineage_load(sql, rows[i].instance, &arena, &own, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (replica_exceeds(&rows[i], own)) {
+            return error_set(err, STATUS_FAILED_PRECONDITION,
+                             "The replica on %s may have writes that the instance lacks. Run \"covey replica update\" "
+                             "first, which keeps it as a -lost copy",
+                             rows[i].location);
+        }
+    }
+    return STATUS_OK;
+}
+
+static int drop_rows(struct sql *sql, const struct replica_filter *filter, struct error *err)
 {
     static const char *const steps[] = {NOTE CHOSEN, DROP CHOSEN};
     int status = STATUS_OK;
@@ -66,6 +111,32 @@ int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct e
         return status;
     }
     return replica_parts_drop_orphans(sql, filter->instance, err);
+}
+
+int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err)
+{
+    return check_replaceable(sql, filter, err) == STATUS_OK ? drop_rows(sql, filter, err) : (int)err->code;
+}
+
+int replicas_rewind(struct sql *sql, int64_t instance, const char *lineage, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct replica *rows = NULL;
+    size_t count = 0;
+    const char *own = NULL;
+    arena_init(&arena);
+    if (lineage_load(sql, instance, &arena, &own, err) != STATUS_OK ||
+        replicas_load(sql, &(struct replica_filter){.instance = instance}, &arena, &rows, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (lineage_contains(own, rows[i].lineage) && lineage_compare(rows[i].lineage, lineage) == LINEAGE_DESCENDANT &&
+            sql_exec(sql, err, "UPDATE instances_replicas SET lineage = ?2 WHERE id = ?1", "is", rows[i].id, lineage) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }
 
 int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err)
@@ -114,7 +185,7 @@ int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct
             continue; /* it is in the pool of its root */
         }
         if (uses_pool(sql, &replicas[i], pool, &arena, &is_lost, err) != STATUS_OK ||
-            (is_lost && replicas_drop(sql, &whole, err) != STATUS_OK)) {
+            (is_lost && drop_rows(sql, &whole, err) != STATUS_OK)) {
             return (int)err->code;
         }
     }

@@ -20,8 +20,10 @@ struct replica {
     const char *volume, *location; /* location: the member's name */
     const char *consistency;       /* of a root (server/model/backups/consistency.h); NULL counts as "" */
 
-    /* Of a root. `taken_ns` orders an instance's replicas, so it grows even if the clock
-     * is set back. `ahead_ns` is its lead over the clock of that moment. */
+    const char *lineage; /* of a root (lineages.h); it alone says which of two copies has more writes */
+
+    /* Of a root. `taken_ns` orders a replica among stops and content changes, and ties it to its parts, so it grows
+     * even if the clock is set back. `ahead_ns` is its lead over the clock of that moment. */
     int64_t ahead_ns;
     int64_t rest_mark;       /* see server/services/instances/policy/rest_mark.h */
     const char *fingerprint; /* of its source (server/ha/replicas/idle.h); NULL counts as "" */
@@ -42,7 +44,10 @@ struct replica_filter { /* 0 = all */
 int replicas_load(struct sql *sql, const struct replica_filter *filter, struct arena *arena, struct replica **out,
                   size_t *count, struct error *err);
 /* Deletes the rows, and marks the volumes for copies_remove() with the instance's UUID. The replicas' parts
- * (replica_parts.h) go too, unless the filter names one row: its successor may inherit them. */
+ * (replica_parts.h) go too, unless the filter names one row: its successor may inherit them.
+ *
+ * Every replacement of a replica passes here. With a member or a row in the filter, the result is FAILED_PRECONDITION
+ * if the instance does not descend from that replica. Only a user's decision drops all replicas of an instance. */
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err);
 /* The same for one copy: of the root, a custom volume or a snapshot. */
 int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err);
@@ -53,6 +58,10 @@ int replicas_mark(struct sql *sql, const struct replica_filter *filter, enum rep
 /* Makes the replica with this root volume DAMAGED, and records that the volume does not exist. */
 int replica_mark_missing(struct sql *sql, const char *volume, struct error *err);
 bool replica_is_missing(const struct replica *replica);
+/* Whether this root's replica may have writes that a copy with this lineage lacks. */
+bool replica_exceeds(const struct replica *root, const char *lineage);
+/* The instance's data still equals the copy with this lineage, so the replicas that were taken from it do too. */
+int replicas_rewind(struct sql *sql, int64_t instance, const char *lineage, struct error *err);
 /* Makes the instance's held replicas OUTDATED, so that the next sweep updates them. */
 int replicas_release(struct sql *sql, int64_t instance, struct error *err);
 /* Returns the error for work that would replace this held replica. */

@@ -28,7 +28,7 @@ int unused_failover_load(struct sql *sql, int64_t instance, struct arena *arena,
                          struct error *err)
 {
     struct sql_stmt *row = sql_query(sql,
-                                     "SELECT lost_id, node_id, taken_date, is_lossless, may_return, is_starting"
+                                     "SELECT lost_id, node_id, lineage, is_lossless, may_return, is_starting"
                                      " FROM unused_failovers WHERE instance_id = ?1",
                                      "i", instance);
     *out = (struct unused_failover){0};
@@ -36,7 +36,7 @@ int unused_failover_load(struct sql *sql, int64_t instance, struct arena *arena,
         *out = (struct unused_failover){.instance = instance,
                                         .lost = sql_int(row, 0),
                                         .member = (uint64_t)sql_int(row, 1),
-                                        .taken_ns = sql_int(row, 2),
+                                        .lineage = arena_strdup(arena, sql_text(row, 2)),
                                         .is_lossless = sql_int(row, 3) != 0,
                                         .may_return = sql_int(row, 4) != 0,
                                         .is_starting = sql_int(row, 5) != 0};
@@ -77,9 +77,9 @@ int unused_failover_store(struct sql *sql, const struct unused_failover *record,
 {
     if (unused_failover_delete(sql, record->instance, err) != STATUS_OK ||
         sql_exec(sql, err,
-                 "INSERT INTO unused_failovers (instance_id, lost_id, node_id, taken_date, is_lossless, may_return,"
+                 "INSERT INTO unused_failovers (instance_id, lost_id, node_id, lineage, is_lossless, may_return,"
                  " is_starting) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)",
-                 "iiiiiii", record->instance, record->lost, (int64_t)record->member, record->taken_ns,
+                 "iiisiii", record->instance, record->lost, (int64_t)record->member, record->lineage,
                  (int64_t)record->is_lossless, (int64_t)record->may_return,
                  (int64_t)record->is_starting) != STATUS_OK) {
         return (int)err->code;

@@ -11,10 +11,10 @@ struct unused_volume {
 };
 
 struct unused_failover {
-    int64_t instance; /* 0 if there is no record */
-    int64_t lost;     /* the row of its `-lost` copy */
-    uint64_t member;  /* that has failed */
-    int64_t taken_ns; /* of the replica that the instance has now */
+    int64_t instance;    /* 0 if there is no record */
+    int64_t lost;        /* the row of its `-lost` copy */
+    uint64_t member;     /* that has failed */
+    const char *lineage; /* of the replica that the instance has now */
     bool is_lossless;
     bool may_return;  /* the instance takes the copy back when that member returns */
     bool is_starting; /* no host has confirmed that the last start has failed, so this proves nothing */
