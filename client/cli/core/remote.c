@@ -369,7 +369,8 @@ int remote_reach(struct cli *cli, struct covey_client *client, char **url, char 
     const json_t *remote = json_object_get(json_object_get(cli->remotes, "remotes"), remote_of(cli, client));
     json_t *server;
     *url = *certificate = NULL;
-    int status = cli_call(cli, client, "Server/GetServer", NULL, &server, err);
+    /* --target may name a member of the other server. */
+    int status = client_call(client, "Server/GetServer", json_object(), &server, err);
     if (status)
         return status;
     const json_t *environment = json_object_get(server, "environment");
