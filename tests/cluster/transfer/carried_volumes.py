@@ -261,7 +261,7 @@ def move_takes_the_volumes_to_another_server() -> None:
     there.covey("storage", "volume", "create", "default", "data")
     there.covey("init", "--empty", "stranger", stdin="")
     there.covey("storage", "volume", "attach", "default", "data", "stranger", "/data")
-    said = here.covey("move", "db", "far:", "--stateless").stdout
+    said = here.covey("move", "db", "far:", "--stateless", "--target", there.name).stdout
     assert "default/data is now default/db-data" in said, said
     assert volumes(here) == ["log"], "a profile still names it"
     assert volumes(there) == ["data", "db-data", "log"]
