@@ -26,7 +26,7 @@ UPDATE instances_replicas AS r SET lineage = 'unknown:0.' || taken_date WHERE sn
   AND EXISTS (SELECT 1 FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id
     JOIN instances i ON i.id = r.instance_id AND i.project_id = w.project_id
     WHERE (w.entity = '/1.0/instances/' || i.name OR w.entity GLOB '/1.0/instances/' || i.name || '[?]*')
-    AND w.last_seen_date > r.taken_date - r.ahead);
+    AND max(w.first_seen_date, coalesce(w.returned_date, 0)) > r.taken_date - r.ahead);
 
 ALTER TABLE unused_failovers ADD COLUMN lineage TEXT NOT NULL DEFAULT ''; -- of the replica that the instance has now
 UPDATE unused_failovers SET lineage = '0:0.' || taken_date;

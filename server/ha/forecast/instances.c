@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/evacuation/start_order.h"
+#include "server/ha/replicas/newer_copies.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/salvage.h"
 #include "server/model/backups/copy_age.h"
@@ -169,7 +170,7 @@ static const char *describe_alternatives(const struct forecast *forecast, const 
     }
     for (size_t i = 0; i < replicas->count && lost > 1; i++) {
         const struct replica_status *one = &replicas->items[i];
-        if (one != chosen && one->problem == NULL && one->replica->taken_ns == chosen->replica->taken_ns) {
+        if (one != chosen && one->problem == NULL && replicas_are_equal(one->replica, chosen->replica)) {
             names = names == NULL ? one->replica->location
                                   : arena_printf(forecast->arena, "%s or %s", names, one->replica->location);
         }
@@ -234,6 +235,20 @@ static const char *predict_replicated(struct forecast *forecast, const struct su
                         subject->result->target, remarks);
 }
 
+static int mention_newer_copies(struct sql *sql, const struct forecast *forecast, const struct subject *subject,
+                                const struct replica_assessment *replicas, const char **reason, struct error *err)
+{
+    if (subject->shared || !subject->result->fails_over) {
+        return STATUS_OK;
+    }
+    const struct replica_status *chosen = replica_status_on(replicas, replicas->place.member);
+    if (newer_copies_add_replicas(sql, subject->instance, chosen->replica, &forecast->survivors, forecast->arena,
+                                  reason, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return newer_copies_add_backup(sql, subject->instance, chosen, forecast->arena, reason, err);
+}
+
 static int predict_failover(struct sql *sql, struct forecast *forecast, const struct subject *subject,
                             const char *remote_pools, struct error *err)
 {
@@ -251,6 +266,9 @@ static int predict_failover(struct sql *sql, struct forecast *forecast, const st
             assume_machines(forecast, &replicas.place);
             reason = subject->shared ? predict_shared(forecast, subject, &replicas.place, remote_pools)
                                      : predict_replicated(forecast, subject, &replicas);
+            if (mention_newer_copies(sql, forecast, subject, &replicas, &reason, err) != STATUS_OK) {
+                reason = NULL;
+            }
         }
         arena_clear(&scratch);
     }

@@ -69,7 +69,9 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         sql,
         "SELECT p.name, i.name, n.id, (SELECT group_concat(o.name || '/' || v.name, ', ') FROM storage_volumes_config m"
         " JOIN storage_volumes v ON v.id = m.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
-        " WHERE m.key = ?1 AND m.value = CAST(i.id AS TEXT))"
+        " WHERE m.key = ?1 AND m.value = CAST(i.id AS TEXT)),"
+        " (SELECT o.name FROM instances_lost_replicas r JOIN instances o ON o.id = r.instance_id WHERE r.lost_id = "
+        "i.id)"
         " FROM instances_config c JOIN instances i ON i.id = c.instance_id JOIN projects p ON p.id = i.project_id"
         " JOIN nodes n ON n.id = i.node_id WHERE c.key = ?1 AND i.phase = 0 AND n.state = ?2 AND n.online"
         " AND i.id NOT IN (SELECT l.instance_id FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id)",
@@ -78,6 +80,12 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         const char *volumes = sql_text(row, 3);
         const char *cause = "The failure of its member has left this old copy of an instance behind. It may have data "
                             "that no other copy has, and takes disk space";
+        if (!str_empty(sql_text(row, 4))) {
+            cause = arena_printf(arena,
+                                 "This former replica has data that instance \"%s\" lacks. It may be the newest "
+                                 "surviving copy of that data, and takes disk space",
+                                 sql_text(row, 4));
+        }
         const char *lost_disk = NULL;
         if (warnings_advise_lost_disk(sql, sql_text(row, 0), sql_text(row, 1), arena, &lost_disk, err) != STATUS_OK) {
             sql_done(row, ERROR_IGNORED);

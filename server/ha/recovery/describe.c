@@ -9,9 +9,11 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/repair_round.h"
 #include "server/core/events/events.h"
+#include "server/ha/replicas/send_description.h"
 #include "server/model/sql_values.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copies.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/nfs.h"
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -213,13 +215,15 @@ struct description_batch {
 };
 
 static void add_description(struct description_batch *in, struct addressed_description to,
-                            Covey__Internal__V1__VolumeSpec *volume, json_t *about, json_t *snapshots)
+                            Covey__Internal__V1__VolumeSpec *volume, json_t *about, json_t *snapshots,
+                            const char *lineage)
 {
     Description *one = arena_alloc(&in->arena, sizeof *one);
     covey__internal__v1__volume_description__init(one);
     json_object_set_new(about, ABOUT_OWN,
-                        json_pack("{s:s, s:s, s:o, s:I}", ABOUT_VOLUME, volume->id, ABOUT_PROJECT, to.project,
-                                  ABOUT_SNAPSHOTS, snapshots, ABOUT_EPOCH, (json_int_t)in->epoch));
+                        json_pack("{s:s, s:s, s:o, s:I, s:s*}", ABOUT_VOLUME, volume->id, ABOUT_PROJECT, to.project,
+                                  ABOUT_SNAPSHOTS, snapshots, ABOUT_EPOCH, (json_int_t)in->epoch, ABOUT_LINEAGE,
+                                  lineage));
     char *text = json_dumps(about, JSON_INDENT(2));
     one->volume = volume;
     one->text = arena_strdup(&in->arena, text != NULL ? text : "");
@@ -237,10 +241,12 @@ static int describe_instance(struct sql *sql, struct description_batch *in, cons
     Covey__Internal__V1__InstanceSpec *spec = NULL;
     struct snapshot *snapshots = NULL;
     size_t count = 0;
+    const char *lineage = NULL;
     if (one->phase != PHASE_CREATED || is_postponed(one->member)) {
         return STATUS_OK;
     }
     if (instance_agent_spec(sql, one, &in->arena, &spec, err) != STATUS_OK ||
+        lineage_load(sql, one->id, &in->arena, &lineage, err) != STATUS_OK ||
         snapshots_load(sql, &filter, &in->arena, &snapshots, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -255,7 +261,7 @@ static int describe_instance(struct sql *sql, struct description_batch *in, cons
     }
     const struct addressed_description to = {
         .member = one->member, .id = one->id, .project = one->project, .name = one->name};
-    add_description(in, to, root, about_instance(sql, one, spec->pool, snapshots, count, &in->arena), ids);
+    add_description(in, to, root, about_instance(sql, one, spec->pool, snapshots, count, &in->arena), ids, lineage);
     return STATUS_OK;
 }
 
@@ -279,7 +285,7 @@ static int describe_volume(struct sql *sql, struct description_batch *in, const 
     }
     const struct addressed_description to = {
         .member = one->member, .id = one->id, .project = one->project, .pool = spec->pool->name, .name = one->name};
-    add_description(in, to, spec, about, ids);
+    add_description(in, to, spec, about, ids, NULL);
     return STATUS_OK;
 }
 

@@ -5,6 +5,7 @@
 #include "server/cluster/agents.h"
 #include "server/core/base/quota.h"
 #include "server/ha/replicas/send_description.h"
+#include "server/model/storage/lineage.h"
 #include "server/services/transfer/copies.h"
 
 enum { FETCH_MS = 60000 };
@@ -48,11 +49,16 @@ int description_fetch_any(uint64_t member, const Covey__Internal__V1__VolumeSpec
     }
     out->written_ns = answer->written_at;
     parse_description(about, volume->kind == VOLUME_ROOT, out);
+    const json_t *own = json_object_get(about, ABOUT_OWN);
     if (is_replica) {
-        const json_t *own = json_object_get(about, ABOUT_OWN);
         out->root = json_text(own, ABOUT_ROOT);
         out->source = json_text(own, ABOUT_SOURCE);
         out->taken_ns = json_integer_value(json_object_get(own, ABOUT_TAKEN));
+    }
+    out->lineage = json_text(own, ABOUT_LINEAGE);
+    if (str_empty(out->lineage)) { /* as the upgrade has set it in the database */
+        const struct lineage_position position = {.count = out->taken_ns};
+        out->lineage = is_replica ? lineage_at(LINEAGE_FIRST, position, arena) : LINEAGE_FIRST;
     }
     return STATUS_OK;
 }
@@ -74,9 +80,14 @@ bool description_may_come_later(int status)
            status != STATUS_INTERNAL && status != STATUS_RESOURCE_EXHAUSTED;
 }
 
-/* Starts are dated by the leader, and files by their own hosts. */
+/* A move begins no new history, so only dates order its two volumes. Starts are dated by the leader, and files by their
+ * own hosts. */
 bool description_is_later(const struct description *one, const struct description *other)
 {
+    if (str_eq(one->uuid, other->uuid) &&
+        (lineage_succeeds(one->lineage, other->lineage) || lineage_succeeds(other->lineage, one->lineage))) {
+        return lineage_succeeds(one->lineage, other->lineage);
+    }
     return one->used_ns != other->used_ns && str_eq(one->uuid, other->uuid) ? one->used_ns > other->used_ns
                                                                             : one->written_ns > other->written_ns;
 }

@@ -23,6 +23,7 @@ struct description {
     const char *name, *uuid; /* of the object; in `about`. A custom volume has no UUID. */
     int64_t written_ns, created_ns, used_ns, epoch;
     bool is_lost_copy;
+    const char *lineage;       /* of an instance or a replica (server/model/storage/lineage.h) */
     const char *root, *source; /* of a replica, otherwise NULL; see server/ha/replicas/send_description.h */
     int64_t taken_ns;          /* likewise */
 };

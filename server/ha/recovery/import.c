@@ -9,6 +9,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
 #include "server/ha/replicas/lost_copy.h"
+#include "server/ha/replicas/lost_replicas.h"
 #include "server/model/instances/instance_type.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -17,6 +18,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/content_change.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/replica_rows.h"
 #include "users.h"
 #include <stdcountof.h>
@@ -222,6 +224,9 @@ static int insert_instance(struct sql *sql, const struct import *in, const struc
         return status;
     }
     *id = sql_last_id(sql);
+    if (lineage_continue(sql, *id, one->description.lineage, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < was->n_profiles; i++) {
         if (sql_exec(sql, err,
                      "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) VALUES (?1, ?2, ?3)", "iii",
@@ -296,6 +301,7 @@ static int relocate_instance(struct sql *sql, struct import *in, const struct fo
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
     if ((one->role == FOUND_NEWER && keep_replaced_root(sql, in, now, err) != STATUS_OK) ||
+        lost_replicas_continue(sql, now, one->description.lineage, in->arena, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE instances SET node_id = ?2, storage_pool_id = ?3, volume = ?4 WHERE id = ?1", "iiis",
                  now->id, (int64_t)one->member, pool, one->id) != STATUS_OK ||
         set_root_pool(sql, now, one->pool, in->arena, err) != STATUS_OK ||

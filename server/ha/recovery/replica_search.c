@@ -4,9 +4,11 @@
 #include "found.h"
 
 #include "proto/core/json_text.h"
+#include "server/ha/replicas/lost_replicas.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/send_description.h"
 #include "server/services/transfer/unsearched.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/replica_exact.h"
 #include <stdcountof.h>
 
@@ -74,8 +76,9 @@ static int load_owner(struct sql *sql, const struct found_list *list, const stru
         out->former = replicas[i].snapshot == 0 ? &replicas[i] : out->former;
     }
     /* After an import, the former one is a copy of the data that was replaced. */
-    const bool is_latest =
-        out->former == NULL || out->former->taken_ns < root->description.taken_ns || is_source_imported(list, root);
+    const bool is_latest = out->former == NULL ||
+                           lineage_compare(root->description.lineage, out->former->lineage) == LINEAGE_DESCENDANT ||
+                           is_source_imported(list, root);
     out->instance = is_latest && replicas_wanted(instance) > 0 ? instance : NULL; /* an unwanted one is deleted */
     return STATUS_OK;
 }
@@ -97,7 +100,7 @@ static bool is_superseded(const struct found_list *list, const struct found *roo
 {
     for (const struct found *other = list->items; other != list->items + list->count; other++) {
         if (other->member == root->member && str_eq(other->description.source, root->description.source) &&
-            other->description.taken_ns > root->description.taken_ns) {
+            lineage_compare(other->description.lineage, root->description.lineage) == LINEAGE_DESCENDANT) {
             return true;
         }
     }
@@ -172,6 +175,7 @@ static int add_row(struct sql *sql, const struct found *one, const struct origin
                                  .member = one->member,
                                  .pool_id = of->pool_id,
                                  .volume = volume,
+                                 .lineage = one->description.lineage,
                                  .taken_ns = one->description.taken_ns,
                                  .ahead_ns = json_integer_value(json_object_get(own_part(one), ABOUT_AHEAD)),
                                  .consistency = snapshot == 0 ? json_text(own_part(one), ABOUT_CONSISTENCY) : ""};
@@ -224,6 +228,19 @@ static int drop_former(struct sql *sql, const struct owner *owner, uint64_t memb
     return replicas_drop(sql, &(struct replica_filter){.instance = owner->instance->id, .member = member}, err);
 }
 
+/* The replica was taken from the instance's present volume. That volume has therefore begun the replica's last history,
+ * even if the database does not know it. */
+static int adopt_lineage(struct sql *sql, const struct instance *instance, const char *lineage, struct arena *arena,
+                         struct error *err)
+{
+    const char *own = NULL;
+    const int status = lineage_load(sql, instance->id, arena, &own, err);
+    if (status != STATUS_OK || lineage_contains(own, lineage)) {
+        return status;
+    }
+    return lost_replicas_continue(sql, instance, lineage_of_source(lineage, arena), arena, err);
+}
+
 static int list_replica(struct sql *sql, const struct found_list *list, const struct found *root, struct error *err)
 {
     struct owner owner;
@@ -233,7 +250,8 @@ static int list_replica(struct sql *sql, const struct found_list *list, const st
         return status;
     }
     const struct instance *instance = owner.instance;
-    if (drop_former(sql, &owner, root->member, err) != STATUS_OK ||
+    if (adopt_lineage(sql, instance, root->description.lineage, list->arena, err) != STATUS_OK ||
+        drop_former(sql, &owner, root->member, err) != STATUS_OK ||
         add_rows(sql, root, &(struct original){instance->id, instance->id, instance->pool_id, instance->member},
                  list->arena, err) != STATUS_OK) {
         return (int)err->code;

@@ -34,11 +34,12 @@ int change_release_base(struct sql *sql, const struct instance *instance, uint64
 }
 
 /* The name is free on all members, so that users need no --target for it. */
-static int choose_left_name(struct sql *sql, struct volume *left, struct arena *arena, struct error *err)
+static int choose_left_name(struct sql *sql, struct volume *left, unsigned first, struct arena *arena,
+                            struct error *err)
 {
     const char *name = left->name;
     int64_t count = 1;
-    for (unsigned i = 1; count > 0; i++) {
+    for (unsigned i = first; count > 0; i++) {
         const char *end = i == 1 ? "-lost" : arena_printf(arena, "-lost%u", i);
         int length = (int)strnlen(name, VOLUME_NAME_BYTES_MAX - strlen(end));
         while (length > 0 && ((unsigned char)name[length] & 0xc0) == 0x80) { /* inside a UTF-8 character */
@@ -114,6 +115,15 @@ static int redirect_lost_users(struct sql *sql, struct volume was, struct volume
     return STATUS_OK;
 }
 
+int change_volumes_insert_lost(struct sql *sql, struct volume *left, int64_t instance, unsigned first,
+                               struct arena *arena, struct error *err)
+{
+    left->config = without_schedules(&left->config, arena);
+    settings_set(&left->config, QUOTA_LEFT, arena_printf(arena, "%lld", (long long)instance), arena);
+    return choose_left_name(sql, left, first, arena, err) == STATUS_OK ? volume_insert(sql, left, 0, err)
+                                                                       : (int)err->code;
+}
+
 int change_volumes_keep_lost(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                              struct volume *left, struct error *err)
 {
@@ -124,9 +134,7 @@ int change_volumes_keep_lost(struct sql *sql, const struct volume *volume, int64
     *left = *volume;
     left->description =
         arena_printf(arena, "Data that failed member %s held for volume %s", volume->member_name, volume->name);
-    left->config = without_schedules(&volume->config, arena);
-    settings_set(&left->config, QUOTA_LEFT, arena_printf(arena, "%lld", (long long)instance), arena);
-    if (choose_left_name(sql, left, arena, err) != STATUS_OK || volume_insert(sql, left, 0, err) != STATUS_OK ||
+    if (change_volumes_insert_lost(sql, left, instance, 1, arena, err) != STATUS_OK ||
         redirect_lost_users(sql, *volume, left, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -135,6 +143,15 @@ int change_volumes_keep_lost(struct sql *sql, const struct volume *volume, int64
         status = sql_exec(sql, err, moves[i], "ii", volume->id, left->id);
     }
     return status;
+}
+
+int change_volumes_add_snapshot(struct sql *sql, const struct replica_part *copy, int64_t volume, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "INSERT INTO storage_volumes_snapshots (storage_volume_id, name, description, volume,"
+                    " creation_date, expiry_date, settings) SELECT ?1, name, description, ?3, creation_date,"
+                    " expiry_date, settings FROM storage_volumes_snapshots WHERE id = ?2",
+                    "iis", volume, copy->snapshot, copy->volume);
 }
 
 /* The volume keeps the snapshots of which the new member has copies. Other members keep their copies of those. */
@@ -146,11 +163,7 @@ static int take_snapshots(struct sql *sql, const struct replica_parts *parts, co
         if (part->kind != PART_SNAPSHOT || part->member != copy->member || part->of != copy->of) {
             continue;
         }
-        if (sql_exec(sql, err,
-                     "INSERT INTO storage_volumes_snapshots (storage_volume_id, name, description, volume,"
-                     " creation_date, expiry_date, settings) SELECT ?1, name, description, ?3, creation_date,"
-                     " expiry_date, settings FROM storage_volumes_snapshots WHERE id = ?2",
-                     "iis", part->of, part->snapshot, part->volume) != STATUS_OK ||
+        if (change_volumes_add_snapshot(sql, part, part->of, err) != STATUS_OK ||
             sql_exec(sql, err,
                      "UPDATE instances_replicas_parts SET snapshot_id = ?3 WHERE instance_id = ?1 AND snapshot_id = ?2",
                      "iii", part->instance, part->snapshot, sql_last_id(sql)) != STATUS_OK ||

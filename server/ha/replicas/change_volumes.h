@@ -18,6 +18,12 @@ int change_volumes(struct sql *sql, const struct instance *instance, uint64_t me
  * the snapshots and backups. `instance` is the lost copy that attaches it, or 0. */
 int change_volumes_keep_lost(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
                              struct volume *left, struct error *err);
+/* Inside the write: inserts `left`, which still has the name and the settings of the original. Its suffix is
+ * the first free one from number `first` on: -lost, -lost2, … */
+int change_volumes_insert_lost(struct sql *sql, struct volume *left, int64_t instance, unsigned first,
+                               struct arena *arena, struct error *err);
+/* Inside the write: gives the volume with this row a snapshot that has the data of `copy`. */
+int change_volumes_add_snapshot(struct sql *sql, const struct replica_part *copy, int64_t volume, struct error *err);
 /* Like change_volumes(), for volumes that are given up: only their lost copies remain. `left_instance` may be 0. */
 int change_volumes_give_up(struct sql *sql, struct changed_volumes *changed, struct arena *arena, struct error *err);
 /* Makes the devices of the instance's lost copy attach the lost member's volumes. */

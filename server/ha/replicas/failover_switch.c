@@ -3,6 +3,7 @@
 #include "failover.h"
 
 #include "lost_copy.h"
+#include "lost_replicas.h"
 #include "replica_exchange.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
@@ -10,7 +11,6 @@
 #include "server/services/instances/move/relocate.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
-#include "server/services/snapshots/references.h"
 #include "server/services/volumes/lineages.h"
 #include "server/services/volumes/unused_failover.h"
 #include <stdlib.h>
@@ -23,17 +23,20 @@ struct switchover {
     const struct replica *chosen;
 };
 
-/* ---- the copy on the lost member ---- */
+/* ---- the copies that have more than the chosen replica ---- */
 
-static int keep_lost_copy(struct sql *sql, const struct switchover *work, struct error *err)
+static int keep_lost_copies(struct sql *sql, const struct switchover *work, struct error *err)
 {
     struct failover_switch *in = work->in;
+    struct lost_replicas others = {.arena = in->arena, .instance = work->now, .chosen = work->chosen};
     int64_t left = 0;
-    if (lost_copy_insert(sql, work->now, in->arena, &left, &in->left, err) != STATUS_OK ||
-        change_volumes(sql, work->now, work->chosen->member, left, in->arena, &in->volumes, err) != STATUS_OK) {
+    if (lost_replicas_find(sql, &others, err) != STATUS_OK ||
+        lost_copy_insert(sql, work->now, in->arena, &left, &in->left, err) != STATUS_OK ||
+        change_volumes(sql, work->now, work->chosen->member, left, in->arena, &in->volumes, err) != STATUS_OK ||
+        lost_copy_configure(sql, work->now, &in->volumes, in->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return lost_copy_configure(sql, work->now, &in->volumes, in->arena, err);
+    return lost_replicas_keep(sql, &others, err);
 }
 
 /* ---- the instance on its new member ---- */
@@ -48,22 +51,9 @@ static int take_snapshots(struct sql *sql, const struct switchover *work, struct
         if (one->snapshot == 0 || one->member != work->chosen->member || one->pool_id != work->chosen->pool_id) {
             continue;
         }
-        status = sql_exec(sql, err,
-                          "INSERT INTO instances_snapshots (instance_id, name, volume, creation_date, expiry_date,"
-                          " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
-                          " volume_settings FROM instances_snapshots WHERE id = ?2",
-                          "iis", work->now->id, one->snapshot, one->volume);
-        const int64_t copy = sql_last_id(sql);
-        if (status == STATUS_OK) {
-            status = references_copy(sql, one->snapshot, copy, err);
-        }
-        if (status == STATUS_OK) {
-            status = saved_state_pass_snapshot(sql, work->now, one->snapshot, copy, err);
-        }
-        if (status == STATUS_OK) {
-            status = sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", one->id);
-        }
-        if (status == STATUS_OK) {
+        int64_t copy = 0;
+        status = replica_take_snapshot(sql, work->now, one, work->now->id, &copy, err);
+        if (status == STATUS_OK && copy != 0) {
             status = sql_exec(
                 sql, err, "UPDATE instances_replicas SET snapshot_id = ?3 WHERE instance_id = ?1 AND snapshot_id = ?2",
                 "iii", work->now->id, one->snapshot, copy);
@@ -106,6 +96,7 @@ static int take_root(struct sql *sql, const struct switchover *work, struct erro
                  work->in->operation != NULL ? work->in->operation : "") != STATUS_OK ||
         instance_nics_hook(sql, NIC_MOVE, now->id, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", chosen->id) != STATUS_OK ||
+        lineage_continue(sql, now->id, chosen->lineage, work->in->arena, err) != STATUS_OK ||
         end_holds(sql, work, err) != STATUS_OK ||
         change_release_base(sql, now, chosen->member, chosen->pool_id, chosen->volume, err) != STATUS_OK ||
         replica_parts_drop_orphans(sql, now->id, err) != STATUS_OK ||
@@ -120,7 +111,7 @@ static int take_root(struct sql *sql, const struct switchover *work, struct erro
 
 static int switch_to_replica(struct sql *sql, const struct switchover *work, struct error *err)
 {
-    if (keep_lost_copy(sql, work, err) != STATUS_OK || adapt_to_replica(sql, work, err) != STATUS_OK ||
+    if (keep_lost_copies(sql, work, err) != STATUS_OK || adapt_to_replica(sql, work, err) != STATUS_OK ||
         take_snapshots(sql, work, err) != STATUS_OK || take_root(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -166,7 +157,8 @@ static int record_further_switch(struct sql *sql, const struct switchover *work,
         record->lineage = work->chosen->lineage;
         record->is_lossless = false;
     }
-    if (unused_failover_store(sql, record, err) != STATUS_OK) {
+    if (unused_failover_store(sql, record, err) != STATUS_OK ||
+        (is_older && lost_replica_record(sql, in->volumes.left_instance, in->instance, 0, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const struct failover_origin origin = {record->member, in->gone && record->member == in->from};
@@ -195,6 +187,17 @@ static int record_switch(struct sql *sql, const struct switchover *work, struct 
 }
 
 /* ---- the first switch ---- */
+
+/* Updates of an instance that has not been used since its last failover have added no writes. */
+static int rewind_if_unused(struct sql *sql, const struct failover_switch *in, struct error *err)
+{
+    struct unused_failover record;
+    const int status = unused_failover_load(sql, in->instance, in->arena, &record, err);
+    if (status != STATUS_OK || record.instance == 0 || record.is_starting) {
+        return status;
+    }
+    return replicas_rewind(sql, in->instance, record.lineage, err);
+}
 
 static void adopt_choice(struct switchover *work)
 {
@@ -239,7 +242,8 @@ int failover_switch_write(struct sql *sql, void *ud, struct buf *result, struct 
                                : STATUS_OK;
     }
     const enum salvage_level level = in->as_is ? SALVAGE_AS_IS : ordered ? SALVAGE_COMPLETE : SALVAGE_NONE;
-    if (instance_load_id(sql, in->instance, in->arena, &work.now, err) != STATUS_OK ||
+    if (rewind_if_unused(sql, in, err) != STATUS_OK ||
+        instance_load_id(sql, in->instance, in->arena, &work.now, err) != STATUS_OK ||
         replica_choice_make(sql, &(struct replica_wish){work.now, &in->online, in->target, level}, in->arena,
                             &work.choice, err) != STATUS_OK) {
         return (int)err->code;
@@ -296,19 +300,11 @@ int failover_next_read(struct sql *sql, void *ud, struct error *err)
 static int leave_failed_copy(struct sql *sql, const struct switchover *work, const struct unused_failover *record,
                              struct error *err)
 {
-    struct failover_switch *in = work->in;
     if (lineage_contains(work->chosen->lineage, record->lineage) && work->choice.chosen->missing_snapshots == 0) {
         return replica_exchange(sql, work->now, &work->choice, err) == STATUS_OK ? take_root(sql, work, err)
                                                                                  : (int)err->code;
     }
-    if (switch_to_replica(sql, work, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    sentences_add(&in->flaws,
-                  arena_printf(in->arena, "A newer replica did not start on %s, and is now instance \"%s\"",
-                               work->now->member_name, in->left),
-                  in->arena);
-    return STATUS_OK;
+    return switch_to_replica(sql, work, err);
 }
 
 int failover_next_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -317,6 +313,9 @@ int failover_next_write(struct sql *sql, void *ud, struct buf *result, struct er
     struct switchover work = {.in = in};
     struct unused_failover record;
     in->done = false;
+    if (rewind_if_unused(sql, in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const int status = choose_next(sql, &work, &record, err);
     if (status != STATUS_OK || work.choice.chosen == NULL) {
         return status;

@@ -1,6 +1,7 @@
 /* See holdings.h. */
 #include "holdings.h"
 
+#include "newer_copies.h"
 #include "proto/core/time_text.h"
 #include "proto/core/time_units.h"
 #include "replicas.h"
@@ -9,10 +10,9 @@
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
-#include "server/services/backups/inventory.h"
 #include "server/services/instances/run/power.h"
 
-enum { MS_PER_S = 1000, RFC3339_SIZE = 40 };
+enum { MS_PER_S = 1000 };
 
 struct covered_volume { /* it comes back with an instance */
     int64_t id;
@@ -36,11 +36,6 @@ static void cover_volume(struct survey *survey, int64_t id, bool fails_over)
 
 /* ---- backups ---- */
 
-#define IS_RESTORED(table)                                                                                             \
-    "SELECT count(*) FROM " table " WHERE id = ?1 AND creation_date <= ?2 AND NOT EXISTS (SELECT 1 FROM " table        \
-    " WHERE id = ?3)"
-
-/* A restored object has a new ID, but the name and the creation time of its original, which no longer exists. */
 static int find_backup(struct sql *sql, const struct holding *object, struct arena *arena, struct newest_backup *out,
                        struct error *err)
 {
@@ -48,26 +43,7 @@ static int find_backup(struct sql *sql, const struct holding *object, struct are
                                      .project = object->project,
                                      .pool = object->pool,
                                      .name = object->name};
-    int64_t original = 0, is_restored = 0;
-    *out = inventory_find_newest(name.kind, object->id, object->name, arena);
-    const struct newest_backup named = out->target == NULL ? inventory_find_by_name(&name, &original, arena) : *out;
-    if (out->target != NULL || named.target == NULL) {
-        return STATUS_OK;
-    }
-    if (sql_get_int(sql, &is_restored, err,
-                    object->pool != NULL ? IS_RESTORED("storage_volumes") : IS_RESTORED("instances"), "iii", object->id,
-                    named.created_ms * NS_PER_MS, original) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *out = is_restored != 0 ? named : *out;
-    return STATUS_OK;
-}
-
-static const char *before_option(const struct newest_backup *backup, struct arena *arena)
-{
-    char before[RFC3339_SIZE];
-    time_rfc3339(backup->before_ms * NS_PER_MS, before, sizeof before);
-    return backup->before_ms != 0 ? arena_printf(arena, " --before %s", before) : "";
+    return newest_backup_find(sql, &name, object->id, arena, out, err);
 }
 
 /* Leaves *advice as it is if the object has no backup. */
@@ -91,7 +67,7 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
         object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name, arena);
     survey->command = arena_printf(survey->out->arena, "\"covey backup restore %s %s%s --in-place --host-is-off%s%s\"",
                                    advice_word(backup.target, arena), name, project_option(object->project, arena),
-                                   options, before_option(&backup, arena));
+                                   options, backup_before_option(backup.before_ms, arena));
     *advice = arena_printf(
         survey->out->arena,
         "To bring %s%s back from its backup of %s in %s, switch the host off, and run %s. That may give up %s.%s",
@@ -126,7 +102,7 @@ static int advise_newer_volumes(struct sql *sql, struct survey *survey, const st
                              "\"covey backup restore %s %s%s --in-place%s\".",
                              object->advice, name, time_text_utc(backup.created_ms / MS_PER_S, created), object->name,
                              advice_word(backup.target, arena), name, project_option(one->project, arena),
-                             before_option(&backup, arena));
+                             backup_before_option(backup.before_ms, arena));
         }
     }
     return STATUS_OK;
@@ -184,6 +160,9 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     for (size_t i = 0; i < choice->flaws.count; i++) {
         cost = arena_printf(arena, "%s %s.", cost, choice->flaws.items[i]);
     }
+    if (newer_copies_add_replicas(sql, instance, replica, NULL, arena, &cost, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!choice->chosen->lossless && backup.created_ms * NS_PER_MS > replica_date_ns(replica)) {
         const char *restore = "";
         if (advise_backup(sql, survey, object, start_option(instance), &restore, err) != STATUS_OK) {
@@ -238,7 +217,8 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
         return object->advice == NULL ? advise_replica(sql, survey, instance, choice, object, err) : STATUS_OK;
     }
     if (choice->assessment.problems != NULL) {
-        if (object->advice == NULL) {
+        const bool has_backup = object->advice != NULL;
+        if (!has_backup) {
             survey->command = arena_printf(survey->out->arena, "\"covey cluster give-up %s %s%s --host-is-off\"",
                                            instance->member_name, object->name, project_option(object->project, arena));
             object->advice = arena_printf(arena, "To do without %s, switch the host off, and run %s.", object->name,
@@ -246,8 +226,9 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
         }
         object->advice = arena_printf(
             survey->out->arena,
-            "No replica of %s can start (%s); remove that cause if you can. %s Its replicas are then deleted.",
-            object->name, choice->assessment.problems, object->advice);
+            "No replica of %s can start (%s); remove that cause if you can. %s Its replicas are then deleted%s.",
+            object->name, choice->assessment.problems, object->advice,
+            has_backup ? ", except those that are newer than the backup" : "");
     }
     return STATUS_OK;
 }

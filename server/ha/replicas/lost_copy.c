@@ -7,11 +7,13 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/guest/guest_changes.h"
+#include "server/services/instances/machines/saved_state.h"
 #include "server/services/instances/run/power.h"
+#include "server/services/snapshots/references.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/lineages.h"
 #include "server/services/volumes/own.h"
-#include <stdcountof.h>
 #include <string.h>
 
 enum { NAME_BYTES_MAX = 63 };
@@ -119,34 +121,83 @@ int lost_copy_configure(struct sql *sql, const struct instance *now, const struc
     return instance_nics_hook(sql, NIC_COPY, left, err);
 }
 
+/* The record of a stale run also makes the member link the volume by its new name. */
+int lost_copy_insert_row(struct sql *sql, const struct instance *there, const char *description, struct arena *arena,
+                         int64_t *id, const char **name, struct error *err)
+{
+    if (stale_run_record(sql, there, err) != STATUS_OK ||
+        lost_copy_choose_name(sql, there, arena, name, err) != STATUS_OK ||
+        sql_exec(sql, err,
+                 "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"
+                 " last_use_date, description, storage_pool_id, volume, volume_settings) SELECT ?5,"
+                 " project_id, ?2, architecture, type, 0, creation_date, last_use_date, ?3,"
+                 " nullif(?6, 0), ?4, volume_settings FROM instances WHERE id = ?1",
+                 "isssii", there->id, *name, description,
+                 !str_empty(there->volume) ? there->volume : instance_uuid(there), (int64_t)there->member,
+                 there->pool_id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *id = sql_last_id(sql);
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_profiles (instance_id, profile_id, apply_order)"
+                    " SELECT ?2, profile_id, apply_order FROM instances_profiles WHERE instance_id = ?1",
+                    "ii", there->id, *id);
+}
+
 int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *arena, int64_t *id, const char **name,
                      struct error *err)
 {
-    if (stale_run_record(sql, now, err) != STATUS_OK ||
-        lost_copy_choose_name(sql, now, arena, name, err) != STATUS_OK) {
-        return (int)err->code;
-    }
     const char *description =
         arena_printf(arena, "Data that failed member %s held for instance %s", now->member_name, now->name);
-    int status =
+    if (lost_copy_insert_row(sql, now, description, arena, id, name, err) != STATUS_OK ||
+        lineage_inherit(sql, now->id, *id, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1", "ii", now->id,
+                 *id) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_exec(sql, err, "UPDATE backups SET instance_id = ?2 WHERE instance_id = ?1", "ii", now->id, *id);
+}
+
+int replica_take_snapshot(struct sql *sql, const struct instance *instance, const struct replica *copy, int64_t owner,
+                          int64_t *id, struct error *err)
+{
+    *id = 0;
+    const int status =
         sql_exec(sql, err,
-                 "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"
-                 " last_use_date, description, storage_pool_id, volume, volume_settings) SELECT node_id,"
-                 " project_id, ?2, architecture, type, 0, creation_date, last_use_date, ?3,"
-                 " storage_pool_id, ?4, volume_settings FROM instances WHERE id = ?1",
-                 "isss", now->id, *name, description, !str_empty(now->volume) ? now->volume : instance_uuid(now));
-    if (status != STATUS_OK) {
+                 "INSERT INTO instances_snapshots (instance_id, name, volume, creation_date, expiry_date,"
+                 " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
+                 " volume_settings FROM instances_snapshots WHERE id = ?2",
+                 "iis", owner, copy->snapshot, copy->volume);
+    if (status != STATUS_OK || sql_changes(sql) == 0) {
         return status;
     }
     *id = sql_last_id(sql);
-    static const char *const moves[] = {
-        "INSERT INTO instances_profiles (instance_id, profile_id, apply_order) SELECT ?2, profile_id, apply_order"
-        " FROM instances_profiles WHERE instance_id = ?1",
-        "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1",
-        "UPDATE backups SET instance_id = ?2 WHERE instance_id = ?1",
-    };
-    for (size_t i = 0; i < countof(moves) && status == STATUS_OK; i++) {
-        status = sql_exec(sql, err, moves[i], "ii", now->id, *id);
+    if (references_copy(sql, copy->snapshot, *id, err) != STATUS_OK ||
+        saved_state_pass_snapshot(sql, instance, copy->snapshot, *id, err) != STATUS_OK ||
+        sql_exec(sql, err, "UPDATE saved_states SET instance_id = ?2 WHERE snapshot_id = ?1", "ii", *id, owner) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    return sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", copy->id);
+}
+
+int instance_assume_pool(struct sql *sql, struct instance *instance, int64_t pool, struct arena *arena,
+                         const char **name, struct error *err)
+{
+    const struct device_settings *root = root_device(&instance->expanded.devices);
+    AUTO(free_memory) char *found = NULL;
+    struct settings options = {0};
+    *name = NULL;
+    if (root == NULL || pool == instance->pool_id) {
+        return STATUS_OK;
+    }
+    if (sql_get_text(sql, &found, err, "SELECT name FROM storage_pools WHERE id = ?1", "i", pool) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *name = arena_strdup(arena, found);
+    settings_overlay(&options, &root->options, arena);
+    settings_set(&options, "pool", *name, arena);
+    devices_add(&instance->own.devices, root->name, arena)->options = options;
+    instance->pool_id = pool;
+    return STATUS_OK;
 }

@@ -1,6 +1,7 @@
 /* The warning about a failover. If writes were lost, it lasts as long as the instance that has them. */
 #include "failover.h"
 
+#include "newer_copies.h"
 #include "proto/core/time_text.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/volumes/unused_failover.h"
@@ -78,7 +79,9 @@ int failover_warning_raise(struct sql *sql, struct failover_switch *over, const 
     const struct instance *was = over->was;
     const char *gaps = describe_gaps(over, chosen);
     int64_t loss_s = 0;
-    if (lost_host_loss_s(sql, was->member, replica_date_ns(chosen->replica), &loss_s, err) != STATUS_OK) {
+    if (lost_host_loss_s(sql, was->member, replica_date_ns(chosen->replica), &loss_s, err) != STATUS_OK ||
+        newer_copies_add_lost(sql, was, over->volumes.left_instance, over->arena, &gaps, err) != STATUS_OK ||
+        newer_copies_add_backup(sql, was, chosen, over->arena, &gaps, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct warning warning = {
@@ -114,6 +117,7 @@ int failover_warning_renew(struct sql *sql, const struct failover_switch *over, 
     struct instance was = *over->was, *lost = NULL;
     struct replica_status older = *chosen;
     first.volumes = (struct changed_volumes){
+        .left_instance = record->lost,
         .left = arena_alloc(over->arena, (record->volume_count + 1) * sizeof *first.volumes.left)};
     for (size_t i = 0; i < record->volume_count; i++) {
         struct volume *volume = NULL;

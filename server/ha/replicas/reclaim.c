@@ -197,7 +197,8 @@ static int write_reclaim(struct sql *sql, void *ud, struct buf *result, struct e
         return status;
     }
     if (unused_failover_delete(sql, in->id, err) != STATUS_OK ||
-        (in->obstacle == NULL && reclaim_switch(sql, &in->pair, in->arena, err) != STATUS_OK)) {
+        (in->obstacle == NULL && (replicas_rewind(sql, in->id, in->record.lineage, err) != STATUS_OK ||
+                                  reclaim_switch(sql, &in->pair, in->arena, err) != STATUS_OK))) {
         return (int)err->code;
     }
     in->done = in->obstacle == NULL;

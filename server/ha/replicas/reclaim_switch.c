@@ -2,6 +2,7 @@
 #include "reclaim_switch.h"
 
 #include "failover.h"
+#include "lost_replicas.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/machines/saved_state.h"
@@ -9,6 +10,7 @@
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/content_change.h"
+#include "server/services/volumes/lineages.h"
 
 /* Gives the rows of owner ?1 to ?2, and those of ?2 to ?1. Both may have a row of the same name, so the names first
  * get a slash, which no name contains. */
@@ -115,6 +117,20 @@ static int exchange_roots(struct sql *sql, const struct reclaim_pair *pair, stru
     return instance_came_home(sql, own->id, lost->member, err);
 }
 
+/* The host's data also has the writes of the replicas that the failover has kept, so reports no longer name those. */
+static int exchange_lineages(struct sql *sql, const struct reclaim_pair *pair, struct arena *arena, struct error *err)
+{
+    const char *older = NULL, *newer = NULL;
+    if (lineage_load(sql, pair->instance->id, arena, &older, err) != STATUS_OK ||
+        lineage_load(sql, pair->lost->id, arena, &newer, err) != STATUS_OK ||
+        sql_exec(sql, err, "DELETE FROM instances_lost_replicas WHERE instance_id = ?1 AND lost_id > ?2", "ii",
+                 pair->instance->id, pair->lost->id) != STATUS_OK ||
+        lost_replicas_continue(sql, pair->instance, newer, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return lineage_continue(sql, pair->lost->id, older, arena, err);
+}
+
 /* They have the older data, whatever their dates are. */
 static int outdate_replicas(struct sql *sql, int64_t instance, struct error *err)
 {
@@ -144,6 +160,9 @@ int reclaim_switch(struct sql *sql, const struct reclaim_pair *pair, struct aren
 {
     const struct instance *instance = pair->instance;
     covey_assert(pair->volumes.count == pair->lost_volumes.count);
+    if (exchange_lineages(sql, pair, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < pair->volumes.count; i++) {
         if (exchange_volume(sql, pair, i, arena, err) != STATUS_OK) {
             return (int)err->code;

@@ -35,40 +35,26 @@ int salvage_list_volumes(struct sql *sql, const struct instance *instance, struc
     return STATUS_OK;
 }
 
-static int return_to_pool(struct sql *sql, int64_t pool, struct replica_choice *choice, struct arena *arena,
-                          struct error *err)
-{
-    const struct device_settings *root = root_device(&choice->next.expanded.devices);
-    AUTO(free_memory) char *name = NULL;
-    struct settings options = {0};
-    if (root == NULL || pool == choice->next.pool_id) {
-        return STATUS_OK;
-    }
-    if (sql_get_text(sql, &name, err, "SELECT name FROM storage_pools WHERE id = ?1", "i", pool) != STATUS_OK) {
-        return (int)err->code;
-    }
-    settings_overlay(&options, &root->options, arena);
-    settings_set(&options, "pool", name, arena);
-    devices_add(&choice->next.own.devices, root->name, arena)->options = options;
-    choice->next.pool_id = pool;
-    sentences_add(&choice->flaws, arena_printf(arena, "The instance returns to its former storage pool %s", name),
-                  arena);
-    return STATUS_OK;
-}
-
 /* Adapts the instance to what the replica has. */
 static int accept_flaws(struct sql *sql, const struct instance *instance, const struct replica *replica,
                         struct replica_choice *choice, struct arena *arena, struct error *err)
 {
     struct instance *next = &choice->next;
     struct device_set others;
+    const char *pool = NULL;
     next->own = (struct spec){0};
     spec_overlay(&next->own, &instance->own, arena);
     if (replica->state == REPLICA_DAMAGED) {
         sentences_add(&choice->flaws, "The replica differs from its source, so some of its files are damaged", arena);
     }
-    if (return_to_pool(sql, replica->pool_id, choice, arena, err) != STATUS_OK ||
-        followers_other_devices(sql, instance, &choice->volumes, arena, &others, err) != STATUS_OK ||
+    if (instance_assume_pool(sql, next, replica->pool_id, arena, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (pool != NULL) {
+        sentences_add(&choice->flaws, arena_printf(arena, "The instance returns to its former storage pool %s", pool),
+                      arena);
+    }
+    if (followers_other_devices(sql, instance, &choice->volumes, arena, &others, err) != STATUS_OK ||
         instance_detach_missing(sql, next, &others, replica->member, &choice->flaws, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

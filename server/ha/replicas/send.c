@@ -8,6 +8,7 @@
 
 #include "idle.h"
 #include "last_contents.h"
+#include "lost_replicas.h"
 #include "send_description.h"
 #include "send_hold.h"
 #include "send_repair.h"
@@ -61,6 +62,7 @@ struct sending {
     struct source_hold hold; /* while it lasts, so does the job */
     bool sources_kept;       /* a replica was stored, and with it the hidden snapshots */
     const char *culprit;     /* of the failure on a target, or NULL; see struct condition */
+    bool has_foreign;        /* a replica from which the instance is not known to descend */
     bool may_repeat;
     bool repeat; /* it has failed, because another operation has changed the instance */
 };
@@ -99,11 +101,17 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
         return error_set(err, STATUS_ABORTED, "Another instance has taken the name meanwhile");
     }
     const struct replica_filter replicas = {.instance = instance->id};
-    if (replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
+    const char *own = NULL;
+    if (lineage_load(sql, instance->id, arena, &own, err) != STATUS_OK ||
+        replicas_load(sql, &replicas, arena, &in->replicas, &in->replica_count, err) != STATUS_OK ||
         sent_volumes_load(sql, in->op, instance, &in->volumes, err) != STATUS_OK ||
         read_snapshots(sql, in, err) != STATUS_OK ||
         replica_targets_choose(sql, instance, &in->online, arena, &in->targets, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    in->has_foreign = false;
+    for (size_t i = 0; i < in->replica_count; i++) {
+        in->has_foreign |= in->replicas[i].snapshot == 0 && replica_exceeds(&in->replicas[i], own);
     }
     return idle_check_load(sql, instance, &in->online, &in->targets, arena, &in->idle, err);
 }
@@ -463,6 +471,7 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
                                                .former_count = in->replica_count,
                                                .root = &to.transfer,
                                                .volumes = &in->volumes,
+                                               .lineage = in->lineage,
                                                .taken_ns = in->date.taken_ns,
                                                .ahead_ns = in->date.ahead_ns,
                                                .consistency = in->consistency});
@@ -654,13 +663,30 @@ static int send_all(struct sending *in, struct error *err)
     return (int)err->code;
 }
 
+/* An upgrade leaves such replicas, if it cannot tell whether they are newer than the last failover's. */
+static int write_foreign_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct sending *in = ud;
+    struct instance *now = NULL;
+    struct lost_replicas lost = {.arena = op_arena(in->op)};
+    if (instance_load_id(sql, in->instance->id, lost.arena, &now, err) != STATUS_OK ||
+        lineage_load(sql, now->id, lost.arena, &lost.lineage, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    lost.instance = now;
+    return lost_replicas_find(sql, &lost, err) == STATUS_OK ? lost_replicas_keep(sql, &lost, err) : (int)err->code;
+}
+
 static int load_state(struct sending *in, struct error *err)
 {
     unsearched_search_now();
     online_members(&in->online, op_arena(in->op));
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err);
-    if (status != STATUS_OK || !in->targets.lacks_facts) {
+    if (status != STATUS_OK || (!in->targets.lacks_facts && !in->has_foreign)) {
         return status;
+    }
+    if (in->has_foreign && write_step(in, "kept", write_foreign_kept, err) != STATUS_OK) {
+        return (int)err->code;
     }
     placement_refresh_all();
     online_members(&in->online, op_arena(in->op));

@@ -39,11 +39,12 @@ static void add_description(struct describing *in, const struct transfer *transf
 {
     const struct fetched_replica *replica = in->replica;
     json_object_set_new(about, ABOUT_OWN,
-                        json_pack("{s:s, s:s, s:o, s:o, s:s, s:s, s:I, s:I, s:I, s:s?}", ABOUT_VOLUME, transfer->id,
-                                  ABOUT_PROJECT, project, ABOUT_SNAPSHOTS, ids.copies, ABOUT_SOURCE_SNAPSHOTS,
-                                  ids.sources, ABOUT_ROOT, replica->root->id, ABOUT_SOURCE, source, ABOUT_VOLUME_COUNT,
-                                  (json_int_t)replica->volumes->count, ABOUT_TAKEN, (json_int_t)replica->taken_ns,
-                                  ABOUT_AHEAD, (json_int_t)replica->ahead_ns, ABOUT_CONSISTENCY, replica->consistency));
+                        json_pack("{s:s, s:s, s:o, s:o, s:s, s:s, s:I, s:I, s:I, s:s?, s:s}", ABOUT_VOLUME,
+                                  transfer->id, ABOUT_PROJECT, project, ABOUT_SNAPSHOTS, ids.copies,
+                                  ABOUT_SOURCE_SNAPSHOTS, ids.sources, ABOUT_ROOT, replica->root->id, ABOUT_SOURCE,
+                                  source, ABOUT_VOLUME_COUNT, (json_int_t)replica->volumes->count, ABOUT_TAKEN,
+                                  (json_int_t)replica->taken_ns, ABOUT_AHEAD, (json_int_t)replica->ahead_ns,
+                                  ABOUT_CONSISTENCY, replica->consistency, ABOUT_LINEAGE, replica->lineage));
     json_t *file = json_pack("{s:o}", ABOUT_REPLICA, about);
     AUTO(free_memory) char *text = json_dumps(file, JSON_COMPACT);
     json_decref(file);

@@ -9,6 +9,7 @@
 #include "server/services/volumes/replica_rows.h"
 
 #define ABOUT_REPLICA "covey_replica"
+#define ABOUT_LINEAGE "lineage" /* in ABOUT_OWN of an instance or a replica; missing up to version 0.5 */
 /* Its ABOUT_OWN has these keys too. */
 #define ABOUT_ROOT "root"                         /* the ID of the replica's root volume */
 #define ABOUT_SOURCE "source"                     /* the ID of the volume that this one is a copy of */
@@ -27,7 +28,7 @@ struct fetched_replica {
     const struct transfer *root;
     const struct sent_volumes *volumes;
     int64_t taken_ns, ahead_ns;
-    const char *consistency;
+    const char *lineage, *consistency;
 };
 
 /* Call it when all volumes have arrived. Blocks; a failure is logged, because the replica is good without it. */

@@ -6,6 +6,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/backups/copy_age.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/storage/lineage.h"
 #include "server/services/instances/policy/rest_mark.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/power.h"
@@ -231,6 +232,17 @@ static void summarize(const struct subject *in)
     decide_suspension(in, newest);
 }
 
+/* The rows come by date, which a restored database may have set back. */
+static void add_in_order(struct replica_assessment *out, const struct replica *root, struct arena *arena)
+{
+    out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
+    size_t at = out->count++;
+    for (; at > 0 && lineage_compare(root->lineage, out->items[at - 1].replica->lineage) == LINEAGE_DESCENDANT; at--) {
+        out->items[at] = out->items[at - 1];
+    }
+    out->items[at] = (struct replica_status){.replica = root};
+}
+
 static int assess(struct sql *sql, struct subject in, const struct online_members *online,
                   const struct placement_assumptions *assumed, struct error *err)
 {
@@ -244,8 +256,7 @@ static int assess(struct sql *sql, struct subject in, const struct online_member
     }
     for (size_t i = 0; i < out->row_count; i++) {
         if (out->rows[i].snapshot == 0 && out->rows[i].member != instance->member) {
-            out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
-            out->items[out->count++] = (struct replica_status){.replica = &out->rows[i]};
+            add_in_order(out, &out->rows[i], arena);
         }
     }
     if (out->count == 0) {
@@ -307,25 +318,30 @@ const char *replicas_find_evacuated(const struct replica_assessment *assessment)
     return NULL;
 }
 
+bool replicas_are_equal(const struct replica *one, const struct replica *other)
+{
+    return lineage_compare(one->lineage, other->lineage) == LINEAGE_SAME && one->taken_ns == other->taken_ns;
+}
+
 const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member)
 {
     struct placement_query *place = &assessment->place;
-    int64_t newest_ns = 0;
+    const struct replica *newest = NULL;
     if (assessment->usable == 0) {
         return NULL;
     }
     placement_decide(place); /* a forecast has changed the facts */
-    for (size_t i = 0; i < assessment->count && newest_ns == 0; i++) {
+    for (size_t i = 0; i < assessment->count && newest == NULL; i++) {
         const struct replica_status *one = &assessment->items[i];
         if (one->problem == NULL && placement_member_of(place, one->replica->member)->verdict < VERDICT_REFUSED) {
-            newest_ns = one->replica->taken_ns;
+            newest = one->replica;
         }
     }
     for (size_t i = 0; i < place->count; i++) {
         const struct replica_status *one = replica_status_on(assessment, place->members[i].id);
         if (one == NULL || one->problem != NULL) {
             place->members[i].excluded = VERDICT_NO_REPLICA;
-        } else if (member == 0 && one->replica->taken_ns != newest_ns) {
+        } else if (member == 0 && (newest == NULL || !replicas_are_equal(one->replica, newest))) {
             place->members[i].excluded = VERDICT_OLD_REPLICA;
         }
     }

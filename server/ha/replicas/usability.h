@@ -54,6 +54,8 @@ int replicas_assess_salvage(struct sql *sql, const struct instance *instance, co
 const struct replica_status *replica_status_on(const struct replica_assessment *assessment, uint64_t member);
 /* Returns the name of a member that answers and has a sound replica, but is evacuated; or NULL. */
 const char *replicas_find_evacuated(const struct replica_assessment *assessment);
+/* Whether they have the same writes, and were last known to be current at the same moment. */
+bool replicas_are_equal(const struct replica *one, const struct replica *other);
 /* Returns the usable replica on `member`, or with 0 the newest usable one; NULL if there is none. Placement decides
  * between equally new ones, and `place` then holds the decision. */
 const struct replica_status *replica_choose(struct replica_assessment *assessment, uint64_t member);

@@ -154,11 +154,8 @@ def failed_start_keeps_a_copy_that_was_used():
 def failed_start_keeps_a_newer_replica():
     lab = Lab("db")
     member, (newer, older) = lab.member, lab.others
-    # In one transaction, because the sweep deletes a volume's copy whose date is not that of its root.
-    member.admin("sql", "global", "; ".join(
-        f"UPDATE {table} SET taken_date = taken_date - 1000000 WHERE node_id ="
-        f" (SELECT id FROM nodes WHERE name = '{older.name}')"
-        for table in ("instances_replicas", "instances_replicas_parts")))
+    member.admin("sql", "global", "UPDATE instances_replicas SET lineage = '0:1.0' WHERE snapshot_id = 0 AND"
+                 f" node_id = (SELECT id FROM nodes WHERE name = '{older.name}')")
     assert [one["usable"] for one in replicas(member, "db").values()] == [True, True]
     lab.faults["db"].fail_on([newer])
     power_off(lab.home)

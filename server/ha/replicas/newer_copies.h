@@ -1,0 +1,28 @@
+/* Names the surviving copies that have more than the replica from which an instance continues. The warning about a
+ * failover, the forecast, the advice about a lost member and `covey info` all use these sentences. Each function
+ * appends them to *text, each after a space. On the leader, inside transactions. */
+#ifndef COVEY_SERVER_REPLICAS_NEWER_COPIES_H
+#define COVEY_SERVER_REPLICAS_NEWER_COPIES_H
+
+#include "server/services/backups/inventory.h"
+#include "usability.h"
+
+/* Before a failover to `chosen`: the replicas that would become `-lost` copies, among those on `survivors`. With
+ * NULL, all members count. */
+int newer_copies_add_replicas(struct sql *sql, const struct instance *instance, const struct replica *chosen,
+                              const struct online_members *survivors, struct arena *arena, const char **text,
+                              struct error *err);
+/* After it: the replicas that have become `-lost` instances later than the instance with the ID `after`. */
+int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int64_t after, struct arena *arena,
+                          const char **text, struct error *err);
+/* Before or after it: the newest backup, if it has changes that `chosen` lacks. */
+int newer_copies_add_backup(struct sql *sql, const struct instance *instance, const struct replica_status *chosen,
+                            struct arena *arena, const char **text, struct error *err);
+
+/* Finds the newest backup of an instance or a custom volume with the row `id`. */
+int newest_backup_find(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
+                       struct newest_backup *out, struct error *err);
+/* Returns the option that makes a restore ignore the backups from that time on, after a space; "" for 0. */
+const char *backup_before_option(int64_t before_ms, struct arena *arena);
+
+#endif
