@@ -197,6 +197,18 @@ static int mention_salvage(struct sql *sql, const struct forecast *forecast, con
     if (replica_choice_make(sql, &wish, &scratch, &choice, err) != STATUS_OK) {
         return (int)err->code;
     }
+    /* Another obstacle must not hide what the doctor reports, because its removal would not suffice. */
+    if ((choice.chosen == NULL || choice.level != SALVAGE_NONE) && find_obstacle(forecast, subject) != NULL) {
+        struct replica_assessment replicas = {0};
+        if (replicas_assess(sql, subject->instance, &forecast->survivors, NULL, &scratch, &replicas, err) !=
+            STATUS_OK) {
+            return (int)err->code;
+        }
+        if (forecast->answer->quorum && replicas.usable == 0 && replicas.problems != NULL) {
+            subject->result->reason = arena_printf(forecast->arena, "%s Besides, no replica is usable (%s).",
+                                                   subject->result->reason, replicas.problems);
+        }
+    }
     if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE && choice.flaws.count == 0) {
         subject->result->reason =
             arena_printf(forecast->arena, "%s You could promote its replica on %s, which has all its volumes.",
