@@ -100,7 +100,7 @@ static void note_conditions(struct sweep *in, const struct instance *one, const 
     if (faulty != NULL) {
         condition.culprit = find_culprit(in, one, assessment, faulty);
         condition.kind = WARNING_REPLICA_UNUSABLE;
-        condition.cause = arena_printf(&in->arena, "It could not start from %s replica (%s).",
+        condition.cause = arena_printf(&in->arena, "It could not fail over to %s replica (%s).",
                                        assessment->usable == 0 ? "any" : "every", assessment->problems);
         add_condition(in, condition);
     }
