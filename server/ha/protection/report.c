@@ -3,6 +3,7 @@
 #include "protection.h"
 
 #include "server/ha/forecast/single.h"
+#include "server/ha/replicas/newer_copies.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/salvage.h"
 #include "server/model/backups/copy_age.h"
@@ -24,7 +25,8 @@ struct report {
     struct online_members online;
     struct protection now;
     struct replica_assessment replicas;
-    int64_t salvage_ns; /* the date of a complete replica that only a promotion would use, or 0 */
+    int64_t salvage_ns;       /* the date of a complete replica that only a promotion would use, or 0 */
+    const char *newer_copies; /* sentences, each after a space */
     int64_t member_count;
     bool pool_outlives_hosts; /* its pool is shared, and not on the members' own disks */
     const char *failure;      /* of its last backup to the schedule's target, or NULL */
@@ -56,6 +58,26 @@ static int find_salvage(struct sql *sql, struct report *in, struct error *err)
     return STATUS_OK;
 }
 
+/* While its member is online, the instance itself is the newest copy, except after a failover. */
+static int find_newer_copies(struct sql *sql, struct report *in, struct error *err)
+{
+    const struct instance *instance = in->now.instance;
+    const struct replica_status *usable = NULL;
+    for (size_t i = 0; i < in->replicas.count && usable == NULL; i++) {
+        usable = in->replicas.items[i].problem == NULL ? &in->replicas.items[i] : NULL;
+    }
+    in->newer_copies = "";
+    const int status = newer_copies_add_lost(sql, instance, 0, in->arena, &in->newer_copies, err);
+    if (status != STATUS_OK || usable == NULL || members_contain(in->online.ids, in->online.count, instance->member)) {
+        return status;
+    }
+    if (newer_copies_add_replicas(sql, instance, usable->replica, NULL, in->arena, &in->newer_copies, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return newer_copies_add_backup(sql, instance, usable, in->arena, &in->newer_copies, err);
+}
+
 static int read_report(struct sql *sql, void *ud, struct error *err)
 {
     struct report *in = ud;
@@ -69,7 +91,8 @@ static int read_report(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->pool_outlives_hosts = in->now.shared && !on_members;
-    if (replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err) != STATUS_OK) {
+    if (replicas_assess(sql, in->now.instance, &in->online, NULL, in->arena, &in->replicas, err) != STATUS_OK ||
+        find_newer_copies(sql, in, err) != STATUS_OK) {
         return (int)err->code;
     }
     return find_salvage(sql, in, err);
@@ -263,6 +286,9 @@ static Covey__V1__LossCost *judge_outage(const struct report *in, const char *re
 
 static void add_warnings(const struct report *in)
 {
+    if (*in->newer_copies != '\0') {
+        ADD_TEXT(in->out, warnings, in->arena, "%s", in->newer_copies + 1);
+    }
     if (in->replicas.usable > 0 && *in->replicas.left_behind != '\0') {
         ADD_TEXT(in->out, warnings, in->arena, "%s", in->replicas.left_behind + 1);
     }
