@@ -251,10 +251,11 @@
                 "from. It fails unless all are equal. Copies that differ are sent again.",
  .examples = "covey replica verify web"},
 {"replica promote", "", "[<remote>:]<instance>", 1, 1, "target,dry-run,force-yes,host-is-off,as-is",
- "Bring an instance back from a replica, when its member is offline", run_replica_promote,
+ "Bring an instance back from a replica, when its member or its data is lost", run_replica_promote,
  .description = "Shows what would be lost, and asks for confirmation. Uses the newest usable replica, or the one on "
                 "--target. The instance takes along each attached volume that the replica has, even a shared one.\n"
-                "With automatic failover off, the old copy may still be running. Switch its host off, and then add "
-                "--host-is-off. After a clean shutdown, you need neither step.",
+                "A member that is online first stops the instance by force, and keeps running its other instances.\n"
+                "If the member is offline and automatic failover is off, the old copy may still be running. Switch "
+                "its host off, and then add --host-is-off. After a clean shutdown, you need neither step.",
  .examples = "covey replica promote web --dry-run\n"
              "covey replica promote web --target node2"},

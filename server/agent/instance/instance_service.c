@@ -4,6 +4,7 @@
 #include "exec.h"
 #include "instance.h"
 #include "logs.h"
+#include "lost_data.h"
 #include "saved_state.h"
 #include "server/agent/application/application.h"
 #include "server/agent/storage/quiesce.h"
@@ -215,4 +216,5 @@ void instances__bind(struct host *host)
     };
     rpc_bind("covey.internal.v1.Agent", bindings, countof(bindings), host);
     changes__bind(host);
+    lost_data__bind(host);
 }

@@ -3,26 +3,23 @@
 #include "pool_probe.h"
 
 #include "covey/internal/v1/probes.rpc.h"
+#include "pool_failure.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/own_failure.h"
 #include "server/agent/system/threads.h"
 #include "volumes.h"
 
 #include <dirent.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/statvfs.h>
-#include <unistd.h>
 
 #define SHORTAGE(name) COVEY__INTERNAL__V1__VOLUME_SHORTAGE__SHORTAGE_##name
 typedef Covey__Internal__V1__VolumeShortage Shortage;
 
 enum {
     PROBE_MS = 8000, /* a pool that takes longer counts as hung */
-    PROBE_BYTES = 4096,
     ALMOST_FULL_DIVISOR = 20, /* 5% of the volume are available */
     FULL_BYTES = 1 << 20,     /* file systems refuse writes somewhat before their last block */
 };
@@ -40,27 +37,6 @@ struct probe {
 
 static struct waitable_lock lock; /* protects `running`, and the last three fields of each probe */
 static struct probe *running;
-
-/* Returns 0 or an errno. The file has no name, so that a crash leaves nothing in the pool. */
-static int try_write(const char *directory, struct arena *arena)
-{
-    static const char block[PROBE_BYTES] = "covey";
-    int fd = open(directory, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600);
-    if (fd < 0 && errno == EOPNOTSUPP) {
-        const char *path = arena_printf(arena, "%s/.covey-probe", directory);
-        fd = open(path, O_CREAT | O_WRONLY | O_NOFOLLOW | O_CLOEXEC, 0600);
-        if (fd >= 0) {
-            unlink(path); /* after a failure, the next probe removes it */
-        }
-    }
-    if (fd < 0) {
-        return errno;
-    }
-    errno = ENOSPC; /* for a short write */
-    const int failure = write(fd, block, sizeof block) == (ssize_t)sizeof block && fdatasync(fd) == 0 ? 0 : errno;
-    close(fd);
-    return failure;
-}
 
 static Shortage classify_space(int64_t used, int64_t available)
 {
@@ -135,9 +111,10 @@ static void *probe_main(void *ud)
     struct probe *probe = ud;
     if (pool__there(&probe->pool, ERROR_IGNORED) == STATUS_OK) {
         /* The directory of a shared pool holds only mount points. */
-        const int failure = probe->pool.driver->shared ? 0 : try_write(probe->pool.folder, &probe->arena);
+        const int failure = probe->pool.driver->shared ? 0 : pool_failure__try_write(probe->pool.folder, &probe->arena);
         if (failure != 0) {
             probe->result.failure = (char *)strerrordesc_np(failure);
+            probe->result.has_failed = pool_failure__is_fatal(failure);
         }
         probe->result.is_examined = true;
         probe->result.ignores_sizes = pool__ignores_sizes(&probe->pool);

@@ -11,6 +11,7 @@
 #include "server/services/instances/relocation/stop_order.h"
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
+#include "server/services/instances/run/lost_data.h"
 #include "server/services/placement/machine_hosts.h"
 #include "sharing.h"
 #include <unistd.h>
@@ -272,6 +273,7 @@ enum relocation_result departure_move(struct transfer *transfer, struct held *he
         }
         if (tries == TARGETS_MAX || !relocation_target_is_lost(relocation.to.member)) {
             error_prefix(err, "Failed to migrate instance \"%s\" in project \"%s\"", instance->name, instance->project);
+            lost_data_hint_move(instance, held->spec, &held->arena, err);
             return result;
         }
         *err = (struct error)ERROR_INIT;

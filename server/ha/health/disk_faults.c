@@ -243,17 +243,15 @@ static int report_fault(struct sql *sql, const struct member_disks *member, cons
 
 /* ---- lost data ---- */
 
-static const char *advise_recovery(const struct member_disks *member, const struct risks *risks,
+static const char *advise_recovery(const struct risks *risks,
                                    const struct damage_owners *owners, struct arena *arena)
 {
     if (!str_empty(owners->cause) && !owners->has_originals) {
         return arena_printf(arena, " " CONDITION_LAST_RESORT "%s", owners->deletions + 1);
     }
-    const char *by_replica = arena_printf(
-        arena,
-        " To continue a damaged instance from its replica, run \"covey config set NAME replica.schedule=@never\", then "
-        "\"covey admin shutdown --force\" on %s, and \"covey replica promote NAME\"; then set the schedule again.",
-        member->name);
+    const char *by_replica =
+        " To continue a damaged instance from its replica, run \"covey config set NAME replica.schedule=@never\" and "
+        "\"covey replica promote NAME\"; then set the schedule again.";
     return arena_printf(arena,
                         "%s " CONDITION_LAST_RESORT
                         "Bring damaged instances and volumes back with \"covey backup restore TARGET NAME "
@@ -283,7 +281,7 @@ static int report_damage(struct sql *sql, const struct member_disks *member, siz
         condition.name = member->request.pools[index]->name;
         condition.cause = arena_printf(arena, "The storage pool %s has lost data. %s%s", condition.name, health->damage,
                                        str_empty(owners.cause) ? describe_risks(&risks, arena) : owners.cause);
-        condition.fix = arena_printf(arena, "%s%s", condition.fix, advise_recovery(member, &risks, &owners, arena));
+        condition.fix = arena_printf(arena, "%s%s", condition.fix, advise_recovery(&risks, &owners, arena));
     } else {
         condition.cause = arena_printf(arena, "The disks of the state directory have lost data. %s", health->damage);
     }

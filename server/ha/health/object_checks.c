@@ -3,6 +3,7 @@
 
 #include "proto/core/time_text.h"
 #include "server/core/warnings/list.h"
+#include "server/ha/replicas/data_loss.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/storage/pool_fill.h"
 #include "server/services/networks/networks.h"
@@ -61,6 +62,17 @@ static void describe_shortage(const struct pool_usage *pool, struct condition *o
     }
 }
 
+struct advised {
+    struct condition *condition;
+    struct arena *arena;
+};
+
+static int read_advice(struct sql *sql, void *ud, struct error *err)
+{
+    const struct advised *in = ud;
+    return data_loss_advise(sql, in->condition, in->arena, err);
+}
+
 /* The members' answers about the space of a shared pool become the same condition. */
 static void check_pool(struct findings *findings, const struct pool_usage *pool)
 {
@@ -79,6 +91,9 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
         } else if (pool->shared) {
             condition.fix = arena_printf(
                 findings->arena, "Check Ceph with \"ceph status\", and the files in /etc/ceph on %s.", pool->member);
+        } else { /* after a failure, the condition keeps its general texts */
+            (void)daemon_read(the_daemon, DB_LOCAL, read_advice, &(struct advised){&condition, findings->arena}, NULL,
+                              ERROR_IGNORED);
         }
     } else {
         condition.kind = WARNING_POOL_FULL;

@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/advice.h"
 #include "server/ha/evacuation/readiness.h"
+#include "server/ha/replicas/data_loss.h"
 #include "server/model/culprits.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
@@ -208,15 +209,17 @@ static int check_storage(struct sql *sql, const struct round *round, const struc
         const bool on_ceph = words_contain("ceph cephfs", probe->pool->driver); /* its volumes are only measured */
         const char *cause = arena_printf(round->findings->arena, "%s has failed: %s.",
                                          on_ceph ? "A check of its volumes" : "A test write", probe->storage->failure);
-        findings_add(
-            round->findings,
-            (struct condition){
-                .kind = WARNING_POOL_UNWRITABLE,
-                .object = CONDITION_POOL,
-                .name = probe->pool->name,
-                .member = probe->member,
-                .cause = cause,
-                .fix = on_ceph ? "Run \"ceph status\" on that member, and repair Ceph or the network to it." : NULL});
+        struct condition condition = {
+            .kind = WARNING_POOL_UNWRITABLE,
+            .object = CONDITION_POOL,
+            .name = probe->pool->name,
+            .member = probe->member,
+            .cause = cause,
+            .fix = on_ceph ? "Run \"ceph status\" on that member, and repair Ceph or the network to it." : NULL};
+        if (probe->storage->has_failed && data_loss_advise(sql, &condition, round->findings->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        findings_add(round->findings, condition);
     }
     return probe->storage->n_volumes > 0 ? check_volumes(sql, round, probe, err) : STATUS_OK;
 }

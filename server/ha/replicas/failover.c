@@ -103,6 +103,13 @@ static enum relocation_result take_replica(const struct transfer *transfer, stru
     return relocation_run(&relocation, err);
 }
 
+static int take_from_online(struct transfer *transfer, struct held *held, struct error *err)
+{
+    bool is_fenced = false;
+    const int status = live_source_stop(held, transfer->ud, &is_fenced, err);
+    return is_fenced ? relocation_status(take_replica(transfer, held, switch_to_replica, err), err) : status;
+}
+
 static int take_shared(struct transfer *transfer, struct held *held, struct error *err)
 {
     const bool gone = ((const struct failover_switch *)transfer->ud)->gone;
@@ -252,7 +259,9 @@ static int take_one(struct transfer *transfer, struct held *held, struct error *
 {
     const bool has_arrived = held->instance->member != transfer->member;
     int status = STATUS_OK;
-    if (!has_arrived && held->spec->pool != NULL && pool_driver_remote(held->spec->pool->driver)) {
+    if (!has_arrived && ((const struct failover_switch *)transfer->ud)->is_online) {
+        status = take_from_online(transfer, held, err);
+    } else if (!has_arrived && held->spec->pool != NULL && pool_driver_remote(held->spec->pool->driver)) {
         status = take_shared(transfer, held, err);
     } else if (!has_arrived) {
         status = relocation_status(take_replica(transfer, held, switch_to_replica, err), err);
@@ -366,6 +375,11 @@ int failover_run(struct op *op, struct error *err)
     struct error unfenced = ERROR_INIT;
     const Covey__Internal__V1__TakeOverRequest *request = (const Covey__Internal__V1__TakeOverRequest *)op_request(
         op, &covey__internal__v1__take_over_request__descriptor, err);
+    if (request != NULL && request->n_lost_instances > 0) {
+        failover_init(&failover, op, &(struct failover_switch){.from = op_member(op), .is_online = true});
+        placement_refresh_all();
+        return take_each(&failover.transfer, request->lost_instances, request->n_lost_instances, err);
+    }
     if (request == NULL || lease_await_end(op_member(op), request->gone, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,4 +1,4 @@
-/* Failover: the instances of a dead member start on other members. */
+/* Failover: the instances of a dead member, or those whose data a member has lost, start on other members. */
 #ifndef COVEY_SERVER_REPLICAS_FAILOVER_H
 #define COVEY_SERVER_REPLICAS_FAILOVER_H
 
@@ -8,6 +8,11 @@
 #include "server/ha/evacuation/steps.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/move/move.h"
+
+/* The stored metadata of a failover or promotion from a member that is online. That member keeps its lease. */
+#define SOURCE_ONLINE_METADATA "{\"source_online\":true}"
+/* cluster.healing_threshold as it applies; 0 if healing is off. */
+int64_t healing_threshold_ms(void);
 
 /* ---- failover_request.c ---- */
 Internal_Replicas_TakeOver take_over;
@@ -33,8 +38,8 @@ void failover_emit_events(const struct failover_switch *over, const struct insta
 /* ---- failover.c ---- */
 /* The operation of a failover. */
 int failover_run(struct op *op, struct error *err);
-/* In an operation, after the leases of wanted->from have ended: locks wanted->instance, switches it to a replica and
- * starts it. `arena`, `operation` and `online` need not be set. May be repeated. */
+/* In an operation, after the leases of wanted->from have ended unless it `is_online`: locks wanted->instance, switches
+ * it to a replica and starts it. `arena`, `operation` and `online` need not be set. May be repeated. */
 int failover_promote(struct op *op, const struct failover_switch *wanted, struct error *err);
 /* Makes the member forget an instance that has failed to start. Fails unless the member confirms that it is stopped. */
 int failover_release(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
@@ -56,6 +61,13 @@ int shared_reassign(struct sql *sql, int64_t instance, uint64_t heir, struct err
 /* Closes the pools to the member and adopts its custom volumes. */
 int shared_fence(uint64_t member, bool gone, struct arena *arena, struct error *err);
 
+/* ---- live_source.c: the instance's member is online ---- */
+/* Inside a transaction: whether the switch would take the instance. Reads the fields of `over` up to `online`. */
+int live_source_is_due(struct sql *sql, const struct failover_switch *over, bool *is_due, struct error *err);
+/* Has the member kill the instance. Without a promotion, it first asks again whether the data is lost. Leaves the
+ * instance alone, and *is_fenced false, if it is not to fail over after all. */
+int live_source_stop(struct held *held, const struct failover_switch *model, bool *is_fenced, struct error *err);
+
 /* ---- reclaim.c ---- */
 void reclaim_register(void);
 
@@ -65,6 +77,7 @@ struct failover_switch {
     int64_t instance;
     uint64_t from;                /* the lost member */
     bool gone;                    /* it is removed for good */
+    bool is_online;               /* it is in service, and only its copy of the instance is given up */
     uint64_t target;              /* the member whose replica an administrator promotes, or 0 */
     bool as_is;                   /* see SALVAGE_AS_IS */
     const char *operation;        /* the failover that will start the instance; NULL if none runs */

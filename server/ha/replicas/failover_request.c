@@ -2,6 +2,7 @@
  * instances once the last lease has ended. */
 #include "failover.h"
 
+#include "data_loss.h"
 #include "holdings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/failover_suspension.h"
@@ -110,19 +111,42 @@ static int check_failover(struct sql *sql, void *ud, const char *uuid, struct er
     return error_set(err, STATUS_FAILED_PRECONDITION, "The member has no instances that can start elsewhere");
 }
 
+/* This only avoids failovers that could do nothing. Each instance is checked again when it is its turn. */
+static int check_lost_instances(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const Covey__Internal__V1__TakeOverRequest *request = ud;
+    bool is_due = false;
+    int status = member_check_not_suspended(sql, request->member, err);
+    for (size_t i = 0; i < request->n_lost_instances && status == STATUS_OK && !is_due; i++) {
+        AUTO(arena_clear) struct arena arena;
+        arena_init(&arena);
+        struct failover_switch over = {
+            .arena = &arena, .instance = request->lost_instances[i], .from = request->member};
+        online_members(&over.online, &arena);
+        status = live_source_is_due(sql, &over, &is_due, err);
+    }
+    if (status != STATUS_OK || is_due) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION, "None of the instances can start elsewhere");
+}
+
 int take_over(struct rpc_call *call, const Covey__Internal__V1__TakeOverRequest *request,
               Covey__V1__Operation **response, struct error *err, void *ud)
 {
     if (request->leader != daemon_id(the_daemon) || request->term != daemon_term(the_daemon)) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The leader has changed since this member was watched");
     }
-    if (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member)) {
+    const bool is_online = request->n_lost_instances > 0;
+    if (!is_online &&
+        (request->gone ? attach_member_ready(request->member) : member_online(the_daemon, request->member))) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The member has come back online");
     }
     const struct op_spec spec = {.kind = &failover_kind,
                                  .member = request->member,
+                                 .metadata_json = is_online ? SOURCE_ONLINE_METADATA : NULL,
                                  .request = &request->base,
-                                 .prepare = check_failover,
+                                 .prepare = is_online ? check_lost_instances : check_failover,
                                  .ud = (void *)(uintptr_t)request};
     return op_create(call, &spec, response, err);
 }
@@ -288,4 +312,5 @@ void failover_register(void)
 {
     op_register(&failover_kind);
     instance_moves_fenced_by(fence_for_move);
+    data_loss_register();
 }

@@ -1,7 +1,7 @@
 /* The leader's side of leases. A lease is granted after a linearizable read, so a deposed leader cannot grant one that
  * begins after its successor's election. The longest lease that a member may hold is stored before it is granted. The
  * end of the last lease that this leader has granted is kept only in memory. */
-#include "replicas.h"
+#include "failover.h"
 
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/live_rows.h"
@@ -68,14 +68,14 @@ struct renewal {
     int64_t barred, longest_ms; /* longest_ms as it is stored; -1 = no row */
 };
 
-/* A member gets no lease while a failover or promotion from it exists, or a move has this metadata. */
+/* A member gets no lease while a failover or promotion takes it for dead, or a move has this metadata. */
 #define FENCING_METADATA "'{\"fencing\":' || ?1 || '}'"
 
 static int count_bars(struct sql *sql, int64_t member, int64_t *count, struct error *err)
 {
     return sql_get_int(sql, count, err,
-                       "SELECT count(*) FROM operations WHERE status < ?4 AND ((type IN (?2, ?5) AND node_id = ?1)"
-                       " OR (type = ?3 AND metadata = " FENCING_METADATA "))",
+                       "SELECT count(*) FROM operations WHERE status < ?4 AND ((type IN (?2, ?5) AND node_id = ?1"
+                       " AND metadata <> '" SOURCE_ONLINE_METADATA "') OR (type = ?3 AND metadata = " FENCING_METADATA "))",
                        "iiiii", member, (int64_t)KIND_TAKEOVER, (int64_t)KIND_MIGRATE, (int64_t)OP_SUCCESS,
                        (int64_t)KIND_PROMOTE_REPLICA);
 }
@@ -205,11 +205,17 @@ static int write_shutdown(struct sql *sql, void *ud, struct buf *result, struct 
                : planned_shutdown_record(sql, in->request, &in->online, err);
 }
 
-static int64_t length_now(void)
+int64_t healing_threshold_ms(void)
 {
     const int64_t failover_s = config_int("cluster.healing_threshold"),
                   offline_s = config_int("cluster.offline_threshold");
-    return failover_s == 0 ? 0 : lease_length((failover_s > offline_s ? failover_s : offline_s) * 1000);
+    return failover_s == 0 ? 0 : (failover_s > offline_s ? failover_s : offline_s) * 1000;
+}
+
+static int64_t length_now(void)
+{
+    const int64_t threshold_ms = healing_threshold_ms();
+    return threshold_ms == 0 ? 0 : lease_length(threshold_ms);
 }
 
 static int renew(struct renewal *in, struct error *err)

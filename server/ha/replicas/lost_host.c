@@ -48,8 +48,9 @@ int lost_host_add_sharers(struct sql *sql, const struct volume *volume, int64_t 
         if (settings_get(&other->own.config, QUOTA_LEFT) != NULL) {
             continue;
         }
-        if (!fenced && rest_mark(&other->power) == 0) {
-            out->unfenced = other->name;
+        if (rest_mark(&other->power) == 0) {
+            out->active = other->name;
+            out->unfenced = fenced ? out->unfenced : other->name;
         }
         sentences_add(&out->notes,
                       arena_printf(arena,

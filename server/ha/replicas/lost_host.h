@@ -10,7 +10,8 @@ int lost_host_fences(struct sql *sql, const struct instance *instance, bool *fen
 
 struct sharers {
     struct sentences notes; /* one for each */
-    const char *unfenced;   /* the name of one that may still be running, or NULL */
+    const char *active;     /* the name of one that has not been stopped, or NULL */
+    const char *unfenced;   /* the same, and no lease would stop it */
 };
 /* Adds the instances that lose the volume when it leaves its member, other than `except` and the `-lost` copies. */
 int lost_host_add_sharers(struct sql *sql, const struct volume *volume, int64_t except, struct sharers *out,

@@ -1,5 +1,6 @@
 /* The failover of one instance at an administrator's request. It needs no cluster.healing_threshold and overrides a
- * suspension, but is fenced like any other: its row keeps the former member from getting a lease. */
+ * suspension, but is fenced like any other: its row keeps an absent member from getting a lease, and a member that is
+ * online stops the instance. */
 #include "failover.h"
 
 #include "proto/core/hint.h"
@@ -17,12 +18,16 @@ typedef Covey__Internal__V1__Promotion Promotion;
 static int promote_run(struct op *op, struct error *err)
 {
     const Promotion *request = (const Promotion *)op_request(op, &covey__internal__v1__promotion__descriptor, err);
-    if (request == NULL || lease_await_end(op_member(op), request->host_is_off, err) != STATUS_OK ||
-        (request->uses_shared_pool && shared_fence(op_member(op), false, op_arena(op), err) != STATUS_OK)) {
+    if (request == NULL) {
+        return (int)err->code;
+    }
+    if (!request->is_online &&
+        (lease_await_end(op_member(op), request->host_is_off, err) != STATUS_OK ||
+         (request->uses_shared_pool && shared_fence(op_member(op), false, op_arena(op), err) != STATUS_OK))) {
         return (int)err->code;
     }
     const struct failover_switch wanted = {
-        .instance = request->instance, .from = op_member(op), .target = request->target, .as_is = request->as_is};
+        .instance = request->instance, .from = op_member(op), .is_online = request->is_online, .target = request->target, .as_is = request->as_is};
     return failover_promote(op, &wanted, err);
 }
 
@@ -39,7 +44,28 @@ struct promotion_check {
     Covey__V1__ReplicaPromotionPlan plan;
 };
 
-static int check_stopped(struct sql *sql, const struct promotion_check *in, struct error *err)
+static int plan_online_stop(struct promotion_check *in, struct error *err)
+{
+    const struct instance *instance = in->instance;
+    struct sentences *notes = &in->sharers.notes;
+    if (in->sharers.active != NULL) {
+        return error_set(err, STATUS_FAILED_PRECONDITION,
+                         "Instance %s may be writing to a volume that the replica takes over. Stop that instance first",
+                         in->sharers.active);
+    }
+    sentences_add(notes,
+                  arena_printf(in->arena,
+                               "%s is online, and first stops the instance by force if it is running. If its files "
+                               "are intact, \"covey move\" relocates it without a loss",
+                               instance->member_name),
+                  in->arena);
+    in->plan.notes = (char **)notes->items;
+    in->plan.n_notes = notes->count;
+    in->plan.former_location_online = in->promotion.is_online = true;
+    return STATUS_OK;
+}
+
+static int check_stopped(struct sql *sql, struct promotion_check *in, struct error *err)
 {
     const struct instance *instance = in->instance;
     struct planned_shutdown shutdown;
@@ -56,10 +82,7 @@ static int check_stopped(struct sql *sql, const struct promotion_check *in, stru
                              instance->member_name);
     }
     if (may_run) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The instance's member %s is online; \"covey move\" relocates it with its present files. "
-                         "If that member has lost or damaged them, run \"covey admin shutdown --force\" there first",
-                         instance->member_name);
+        return plan_online_stop(in, err);
     }
     if (lease_ms == 0 && !in->request->host_is_off) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
@@ -194,8 +217,9 @@ int promote_instance_replica(struct rpc_call *call, const Request *request, Cove
                                .project = project,
                                .member = in.instance != NULL ? in.instance->member : 0,
                                .resources_json = instance_resources(in.arena, project, request->instance),
+                               .metadata_json = in.promotion.is_online ? SOURCE_ONLINE_METADATA : NULL,
                                .request = &in.promotion.base,
-                               .prepare = prepare_promotion,
+                               .prepare = in.promotion.is_online ? NULL : prepare_promotion,
                                .ud = in.instance};
     return op_create_checked(call, &op, checks, response, err);
 }

@@ -319,6 +319,8 @@ static void print_loss(const json_t *plan)
     const long long seconds = (long long)json_number_value(json_object_get(plan, "data_loss_seconds"));
     if (json_is_true(lossless)) {
         puts("The replica has the last changes, so none of the replicated data would be lost.");
+    } else if (seconds > 0 && json_is_true(json_object_get(plan, "former_location_online"))) {
+        line_printf("All changes since then would be lost: about %lld s.\n", seconds);
     } else if (seconds > 0) {
         line_printf("All changes since then would be lost: about %lld s, until %s was last heard.\n", seconds,
                     json_text(plan, "former_location"));

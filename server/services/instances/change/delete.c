@@ -3,6 +3,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/quota.h"
 #include "server/core/base/stored_names.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
@@ -12,6 +13,7 @@
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/instances/run/lost_data.h"
 
 #include "server/cluster/members.h"
 #include "server/core/operations/job_interrupts.h"
@@ -99,6 +101,7 @@ struct deferral {
     struct steps steps;
     const char *volume; /* NULL if the instance has no root */
     bool is_in_doubt;   /* another leadership has begun the creation */
+    const char *operation; /* of a deletion that has marked the row, or "" */
 };
 
 static int check_same_epoch(struct sql *sql, const struct instance *instance, struct error *err)
@@ -119,8 +122,8 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
     const struct instance *instance = in->steps.instance;
     int64_t marked = 0;
     if (sql_get_int(sql, &marked, err,
-                    "SELECT count(*) FROM instances WHERE id = ?1 AND operation = '' AND phase = " SQL_PHASE_DELETING,
-                    "i", instance->id) != STATUS_OK) {
+                    "SELECT count(*) FROM instances WHERE id = ?1 AND operation IN ('', ?2) AND phase = " SQL_PHASE_DELETING,
+                    "is", instance->id, in->operation) != STATUS_OK) {
         return (int)err->code;
     }
     if (marked == 0) {
@@ -144,7 +147,7 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
 static int remove_later(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                         bool is_in_doubt, struct op *op, struct error *err)
 {
-    struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt};
+    struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt, op != NULL ? op_uuid(op) : ""};
     if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -300,6 +303,23 @@ static int claim_deleted(const struct instance *instance, struct job **job, stru
                                                    : job_begin_interrupting(&request, "a deletion", job, err);
 }
 
+static bool is_lost_copy(const struct instance *instance)
+{
+    return settings_get(&instance->own.config, QUOTA_LEFT) != NULL;
+}
+
+/* The disk of a `-lost` copy may never return. If it does, the reconciler removes the volumes. */
+static int remove_deleted(const struct marked *in, struct error *err)
+{
+    const int status = instance_remove(in->instance, in->spec, in->op, err);
+    if (status == STATUS_OK || status == STATUS_UNKNOWN || err->not_leader || err->cause == CAUSE_RUNNING ||
+        !is_lost_copy(in->instance) || lost_data_find(in->instance->member, in->spec, op_arena(in->op)) == NULL) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    return remove_later(in->instance, in->spec, false, in->op, err);
+}
+
 static int delete_run(struct op *op, struct error *err)
 {
     struct marked in = {.op = op};
@@ -315,7 +335,7 @@ static int delete_run(struct op *op, struct error *err)
             daemon_read(the_daemon, DB_LINEARIZABLE, read_marked, &in, NULL, err); /* it may have moved meanwhile */
         if (status == STATUS_OK) {
             in.spec->operation = (char *)op_uuid(op);
-            status = instance_remove(in.instance, in.spec, op, err);
+            status = remove_deleted(&in, err);
         }
         job_end(&job);
     }
@@ -335,6 +355,18 @@ static int delete_run(struct op *op, struct error *err)
 static const struct op_kind delete_kind = {
     .type = KIND_DELETE, .description = "Deleting instance", .class = OP_TASK, .run = delete_run};
 
+static int hint_unreachable(const struct instance *instance, struct arena *arena, struct error *err)
+{
+    if (is_lost_copy(instance)) {
+        return error_hint(err,
+                          "delete this copy when that host is back; if the host is lost for good, \"covey cluster "
+                          "remove --force --host-is-off %s\" deletes the copy too",
+                          instance->member_name);
+    }
+    return error_hint(err, "if that host is lost, an administrator can run \"covey cluster give-up %s %s%s\"",
+                      instance->member_name, instance->name, project_option(instance->project, arena));
+}
+
 int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceRequest *request,
                     Covey__V1__Operation **response, struct error *err, void *ud)
 {
@@ -345,8 +377,7 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     const char *project = project_or_default(request->project);
     int checks = instance_find(project, request->name, arena, &instance, &spec, err);
     if (checks == STATUS_OK && instance_reachable(instance, err) != STATUS_OK) {
-        checks = error_hint(err, "if that host is lost, an administrator can run \"covey cluster give-up %s %s%s\"",
-                            instance->member_name, instance->name, project_option(instance->project, arena));
+        checks = hint_unreachable(instance, arena, err);
     }
     if (checks == STATUS_OK && code_alive(instance_live_status(instance, spec, arena))) {
         checks = error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is running");

@@ -37,7 +37,9 @@ static int check_target(const struct new_move *move, const struct placement_memb
         return error_set(err, STATUS_FAILED_PRECONDITION, "Target must be different than instance's current location");
     }
     if (target->state == MEMBER_EVACUATED) {
-        return error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
+        return error_hint(err, "after a failover or maintenance, \"covey cluster restore %s\" returns it to service",
+                          target->name);
     }
     if (!target->online) {
         return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Target node is offline");

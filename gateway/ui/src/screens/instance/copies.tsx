@@ -187,7 +187,7 @@ export function ReplicasTab({ instance }: Props): JSX.Element {
                 change<UpdateInstanceRequest>("PATCH", instanceUrl(instance), { config: { "replica.members": "0" } })
               }
             />
-            {isLost && Boolean(replicas.value?.length) && <PromoteButton instance={instance} />}
+            {Boolean(replicas.value?.length) && <PromoteButton instance={instance} />}
             <ReplicasButton instance={instance} />
           </>
         }

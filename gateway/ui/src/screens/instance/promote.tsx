@@ -1,4 +1,4 @@
-/** Starts an instance of an offline member from its replica. The server's dry run is the plan. */
+/** Starts an instance from its replica. The server's dry run is the plan. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -29,7 +29,8 @@ function Loss({ plan }: { plan: Plan }): JSX.Element {
   if (lossless) {
     return <Notice tone="good">The replica has the last changes, so none of the replicated data would be lost.</Notice>;
   }
-  const amount = seconds > 0 ? `: about ${formatDuration(seconds)}, until ${former} was last heard` : "";
+  const until = plan.former_location_online ? "" : `, until ${former} was last heard`;
+  const amount = seconds > 0 ? `: about ${formatDuration(seconds)}${until}` : "";
   return <Notice tone="warn">All changes since then would be lost{amount}.</Notice>;
 }
 

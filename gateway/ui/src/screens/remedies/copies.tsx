@@ -5,7 +5,6 @@ import { apiUrl, change, get, segments } from "../../data/api";
 import { backupTargetOf } from "../../data/backup_targets";
 import { instanceKey, instanceUrl, instances } from "../../data/instances";
 import { parseApiUrl } from "../../data/route";
-import { isOffline } from "../../data/session";
 import type {
   CreateVolumeBackupRequest,
   Instance,
@@ -96,8 +95,7 @@ export const COPY_REMEDIES: Record<string, Remedy> = {
     act("Verify replicas", `The replicas of ${found.name} were verified.`, () =>
       change("POST", instanceUrl(found, "/replicas/verify")),
     ),
-  "replica promote": ({ found, flags }) =>
-    found && isOffline(found.location) && <PromoteButton instance={found} flags={flags} />,
+  "replica promote": ({ found, flags }) => found && <PromoteButton instance={found} flags={flags} />,
   "backup create": backUpRemedy,
   "backup rehearse": rehearsalRemedy,
   "backup restore": restoreRemedy,

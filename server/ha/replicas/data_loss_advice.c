@@ -1,0 +1,126 @@
+/* See data_loss.h. The texts change only with the facts, because each change of a condition is a write. */
+#include "data_loss.h"
+
+#include "failover.h"
+#include "proto/core/time_text.h"
+#include "proto/core/time_units.h"
+#include "server/core/base/advice.h"
+#include "server/model/keys/project_name.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+enum { NAMED_MAX = 5 }; /* instances; the report counts the others */
+
+struct report {
+    const struct condition *condition;
+    struct arena *arena;
+    struct online_members online;
+    size_t count;
+    const char *replicas;   /* sentences, each after a space */
+    const char *outlook;    /* likewise */
+    const char *promotions; /* a list of commands */
+};
+
+static bool uses_pool(const Covey__Internal__V1__InstanceSpec *spec, const char *pool)
+{
+    bool uses = spec->pool != NULL && str_eq(spec->pool->name, pool);
+    for (size_t i = 0; i < spec->n_volumes && !uses; i++) {
+        uses = spec->volumes[i]->volume != NULL && str_eq(spec->volumes[i]->volume->pool->name, pool);
+    }
+    return uses;
+}
+
+static const char *name_members(const struct replica_assessment *assessment, struct arena *arena)
+{
+    const char *text = "";
+    for (size_t i = 0; i < assessment->count; i++) {
+        const char *separator = i + 1 == assessment->count ? " and " : ", ";
+        text = arena_printf(arena, "%s%s%s", text, i > 0 ? separator : "", assessment->items[i].replica->location);
+    }
+    return text;
+}
+
+/* Returns the rest of a sentence that begins with the instance's name. */
+static const char *predict(const struct instance *instance, const struct replica_assessment *assessment,
+                           struct arena *arena)
+{
+    const int64_t threshold_s = healing_threshold_ms() / 1000, since_ns = data_loss_since_ns(instance->id);
+    char time[TIME_TEXT_SIZE];
+    if (assessment->usable == 0) {
+        return arena_printf(arena, "cannot start from a replica (%s)", assessment->problems);
+    }
+    if (threshold_s == 0) {
+        return "does not fail over automatically, because cluster.healing_threshold is not set";
+    }
+    if (assessment->suspended) {
+        return "does not fail over automatically, because it was stopped and its replicas lack the last changes";
+    }
+    if (since_ns == 0) {
+        return arena_printf(arena, "fails over once it has been unable to use the pool for %" PRId64 " s",
+                            threshold_s);
+    }
+    time_text_utc(since_ns / NS_PER_S + threshold_s, time);
+    return arena_printf(arena, "fails over at %s, unless the pool works again by then", time);
+}
+
+static int add_instance(struct sql *sql, struct report *report, int64_t id, struct arena *scratch, struct error *err)
+{
+    struct arena *arena = report->arena;
+    struct instance *instance = NULL;
+    Covey__Internal__V1__InstanceSpec *spec = NULL;
+    struct replica_assessment assessment;
+    if (instance_load_id(sql, id, scratch, &instance, err) != STATUS_OK ||
+        data_loss_spec(sql, instance, scratch, &spec, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!uses_pool(spec, report->condition->name) || report->count++ >= NAMED_MAX) {
+        return STATUS_OK;
+    }
+    if (replicas_assess(sql, instance, &report->online, NULL, scratch, &assessment, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    report->replicas = arena_printf(arena, "%s Instance %s has %s on %s.", report->replicas, instance->name,
+                                    assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch));
+    report->outlook = arena_printf(arena, "%s Instance %s %s.", report->outlook, instance->name,
+                                   predict(instance, &assessment, scratch));
+    report->promotions =
+        arena_printf(arena, "%s%s\"covey replica promote %s%s\"", report->promotions, report->count > 1 ? ", " : "",
+                     advice_word(instance->name, scratch), project_option(instance->project, scratch));
+    return STATUS_OK;
+}
+
+static int add_instances(struct sql *sql, struct report *report, struct error *err)
+{
+    struct failover_due due = {.arena = report->arena, .member = report->condition->member, .gone = true};
+    int status = failover_read_due(sql, &due, err);
+    for (size_t i = 0; i < due.count && status == STATUS_OK; i++) {
+        AUTO(arena_clear) struct arena scratch;
+        arena_init(&scratch);
+        status = add_instance(sql, report, due.ids[i], &scratch, err);
+    }
+    return status;
+}
+
+int data_loss_advise(struct sql *sql, struct condition *condition, struct arena *arena, struct error *err)
+{
+    struct report report = {.condition = condition, .arena = arena, .replicas = "", .outlook = "", .promotions = ""};
+    online_members(&report.online, arena);
+    const int status = add_instances(sql, &report, err);
+    if (status != STATUS_OK || report.count == 0) {
+        return status;
+    }
+    if (report.count > NAMED_MAX) {
+        report.replicas = arena_printf(arena, "%s Further instances with replicas: %zu; \"covey replica list\" has all.",
+                                       report.replicas, report.count - NAMED_MAX);
+    }
+    const size_t length = strlen(condition->cause);
+    const bool has_period = length > 0 && condition->cause[length - 1] == '.';
+    condition->cause = arena_printf(arena, "%s%s%s", condition->cause, has_period ? "" : ".", report.replicas);
+    condition->fix = arena_printf(arena,
+                                  "If the disk can be brought back, do that: it has the newest data.%s "
+                                  CONDITION_LAST_RESORT "To continue from the replicas now, run %s. The writes since "
+                                  "their last update stay on that disk.",
+                                  report.outlook, report.promotions);
+    return STATUS_OK;
+}
