@@ -116,7 +116,7 @@ def replica_promotion():
     launch_with_unsent_write(home)
     first.covey("snapshot", "db", "unsent")
     promote = ("replica", "promote", "db")
-    fails(first, "is online", *promote, "--force", "--host-is-off")
+    assert f"{home.name} is online" in first.covey(*promote, "--dry-run").stdout
     leftovers.power_off(home)
     wait_until(lambda: first.members()[home.name]["status"] == "Offline", SECONDS, "an offline member")
     assert first.covey("replica", "list", "db").stdout.count(" usable ") == 2

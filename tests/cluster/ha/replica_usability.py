@@ -208,7 +208,6 @@ def lost_files_do_not_replace_replicas():
     fails(first, "has lost its files", "replica", "update", "missing")
     for name in names[:2]:
         fails(first, "has lost its files", "move", name, "--target", second.name)
-        fails(first, "shutdown --force", "replica", "promote", name, "--force")
     first.covey("replica", "update", "emptied")
     first.covey("move", "emptied", "--target", second.name)
     first.covey("move", "emptied", "--target", home.name)

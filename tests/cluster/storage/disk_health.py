@@ -131,7 +131,7 @@ def disk_health_lost_data_closes_the_pool_and_spares_the_replica():
     incident = only_disk_incident(first, "has lost data")
     checks = {one["check"] for one in incident["problems"]}
     assert checks == {"disk-fault", "pool-damage", "replica-missing"}, first.covey("doctor", check=False).stdout
-    assert '"covey admin shutdown --force" on ' + home.name in advice_of(incident), incident
+    assert '"covey replica promote NAME"' in advice_of(incident), incident
     fails(first, "has lost data", "init", "busybox", "new", "--storage", "fast", "--target", home.name)
     for name in "a", "b":
         first.covey("init", "busybox", name, "--storage", "fast")
@@ -139,12 +139,8 @@ def disk_health_lost_data_closes_the_pool_and_spares_the_replica():
     fails(first, "has lost data", "move", "a", "--target", home.name)
 
     first.covey("config", "set", "web", "replica.schedule=@never")
-    home.expected_down = True
-    home.admin("shutdown", "--force", seconds=SECONDS)
-    wait_until(lambda: first.covey("replica", "promote", "web", "--force", check=False).returncode == 0,
-               SECONDS, "the promotion", every=1)
+    first.covey("replica", "promote", "web", "--force", seconds=SECONDS)
     assert first.covey("file", "pull", "web/orders", "-").stdout == "paid"
-    home.start()
     for name in first.rest.get("/1.0/instances?recursion=1"):
         if name["name"].startswith("web-lost"):
             first.covey("delete", name["name"])
