@@ -172,11 +172,9 @@ static int collect_rows(struct covey_client *client, const json_t *instances, js
 static int print_rows(struct cli *cli, const json_t *rows, struct error *err)
 {
     static const char *const headers[] = {"PROJECT", "INSTANCE", "MEMBER", "TAKEN AT", "AGE", "VOLUMES", "STATE"};
-    const size_t omitted = str_prefix(cli_flag(cli, "format") != NULL ? cli_flag(cli, "format") : "",
-                                      "csv"); /* scripts count its columns */
     const size_t skipped = cli_switch(cli, "all-projects") ? 0 : 1;
     struct table table;
-    table_init(&table, headers + skipped, countof(headers) - skipped - omitted);
+    table_init(&table, headers + skipped, countof(headers) - skipped);
     for (size_t i = 0; i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
         const json_t *volumes = json_object_get(row, "volumes");
