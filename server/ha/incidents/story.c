@@ -211,9 +211,8 @@ static void add_failovers(struct story *story, struct part *const *parts, size_t
     }
     if (story->incident->n_failed == 0) {
         add_fact(story, FACTS(story, failed), parts[0], "",
-                 arena_printf(story->arena, "%s was unavailable, so %s failed over.",
-                              story->member != NULL ? story->member->name : "A member that has been removed",
-                              name_objects(parts, count, story->arena)));
+                 arena_printf(story->arena, "%s failed over from %s.", name_objects(parts, count, story->arena),
+                              story->member != NULL ? story->member->name : "a member that has been removed"));
     }
 }
 

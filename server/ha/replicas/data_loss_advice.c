@@ -18,7 +18,6 @@ struct report {
     struct online_members online;
     size_t count;
     const char *replicas;   /* sentences, each after a space */
-    const char *outlook;    /* likewise */
     const char *promotions; /* a list of commands */
 };
 
@@ -41,9 +40,9 @@ static const char *name_members(const struct replica_assessment *assessment, str
     return text;
 }
 
-/* Returns the rest of a sentence that begins with the instance's name. */
+/* Returns the rest of a sentence about the instance. */
 static const char *predict(const struct instance *instance, const struct replica_assessment *assessment,
-                           struct arena *arena)
+                           const char *promotion, struct arena *arena)
 {
     const int64_t threshold_s = healing_threshold_ms() / 1000, since_ns = data_loss_since_ns(instance->id);
     char time[TIME_TEXT_SIZE];
@@ -51,10 +50,10 @@ static const char *predict(const struct instance *instance, const struct replica
         return arena_printf(arena, "cannot start from a replica (%s)", assessment->problems);
     }
     if (threshold_s == 0) {
-        return "does not fail over automatically, because cluster.healing_threshold is not set";
+        return arena_printf(arena, "fails over only with %s, because cluster.healing_threshold is not set", promotion);
     }
     if (assessment->suspended) {
-        return "does not fail over automatically, because it was stopped and its replicas lack the last changes";
+        return arena_printf(arena, "fails over only with %s, because it is stopped with unsent changes", promotion);
     }
     if (since_ns == 0) {
         return arena_printf(arena, "fails over once it has been unable to use the pool for %" PRId64 " s",
@@ -80,13 +79,12 @@ static int add_instance(struct sql *sql, struct report *report, int64_t id, stru
     if (replicas_assess(sql, instance, &report->online, NULL, scratch, &assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
-    report->replicas = arena_printf(arena, "%s Instance %s has %s on %s.", report->replicas, instance->name,
-                                    assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch));
-    report->outlook = arena_printf(arena, "%s Instance %s %s.", report->outlook, instance->name,
-                                   predict(instance, &assessment, scratch));
-    report->promotions =
-        arena_printf(arena, "%s%s\"covey replica promote %s%s\"", report->promotions, report->count > 1 ? ", " : "",
-                     advice_word(instance->name, scratch), project_option(instance->project, scratch));
+    const char *promotion = arena_printf(scratch, "\"covey replica promote %s%s\"", advice_word(instance->name, scratch),
+                                         project_option(instance->project, scratch));
+    report->replicas = arena_printf(arena, "%s Instance %s has %s on %s, and %s.", report->replicas, instance->name,
+                                    assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
+                                    predict(instance, &assessment, promotion, scratch));
+    report->promotions = arena_printf(arena, "%s%s%s", report->promotions, report->count > 1 ? ", " : "", promotion);
     return STATUS_OK;
 }
 
@@ -104,7 +102,7 @@ static int add_instances(struct sql *sql, struct report *report, struct error *e
 
 int data_loss_advise(struct sql *sql, struct condition *condition, struct arena *arena, struct error *err)
 {
-    struct report report = {.condition = condition, .arena = arena, .replicas = "", .outlook = "", .promotions = ""};
+    struct report report = {.condition = condition, .arena = arena, .replicas = "", .promotions = ""};
     online_members(&report.online, arena);
     const int status = add_instances(sql, &report, err);
     if (status != STATUS_OK || report.count == 0) {
@@ -118,9 +116,10 @@ int data_loss_advise(struct sql *sql, struct condition *condition, struct arena 
     const bool has_period = length > 0 && condition->cause[length - 1] == '.';
     condition->cause = arena_printf(arena, "%s%s%s", condition->cause, has_period ? "" : ".", report.replicas);
     condition->fix = arena_printf(arena,
-                                  "If the disk can be brought back, do that: it has the newest data.%s "
+                                  "If you can, bring the pool back, because it has the newest data: attach and mount "
+                                  "its disk, or remove the cause that the description or \"dmesg\" gives. "
                                   CONDITION_LAST_RESORT "To continue from the replicas now, run %s. The writes since "
                                   "their last update stay on that disk.",
-                                  report.outlook, report.promotions);
+                                  report.promotions);
     return STATUS_OK;
 }

@@ -10,7 +10,7 @@ from crashes import allow_crashes, crash_at, wait_for_crash
 from faults import advised_commands
 from harness import Cluster, Member, main, needs_covey, test, wait_until
 from moving import create_pool
-from replicated import (HEALING, SECONDS, create, fails, locations, replicas, settle, shell, start_cluster,
+from replicated import (HEALING, SECONDS, create, fails, locations, settle, shell, start_cluster,
                         wait_for_updates)
 
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, b"\2\0\0\0"  # an ioctl of XFS, and its argument
@@ -71,7 +71,7 @@ def reboot_without_disk(cluster: Cluster, home: Member) -> None:
 def pool_problem(member: Member, text: str = "") -> dict:
     def find() -> list[dict]:
         return [one for one in member.rest.get("/1.0/cluster/problems")
-                if one["check"] == "pool-unavailable" and text in one["fix"]]
+                if one["check"] == "pool-unavailable" and text in one["description"] + one["fix"]]
     return wait_until(find, SECONDS, f"a report of the pool with {text!r}", every=1)[0]
 
 
@@ -96,7 +96,7 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     launch(home, "app", "--volume", "data/files:/files", note="/files/note")
     launch(home, "web")
     reboot_without_disk(cluster, home)
-    problem = pool_problem(leader, "db fails over at")
+    problem = pool_problem(leader, "and fails over at")
     assert "Instance app has replicas on" in problem["description"] and "--recreate" not in problem["fix"], problem
     wait_until(lambda: "web" in locations(leader, "Running"), SECONDS, "the start of web")
     web = pid_of(leader, "web")
@@ -122,7 +122,7 @@ def pool_that_is_late_at_boot_loses_nothing() -> None:
     create_disk_pool(cluster)
     launch(home, "db", "--storage", "data")
     reboot_without_disk(cluster, home)
-    pool_problem(leader, "db fails over at")
+    pool_problem(leader, "and fails over at")
     plug_in(home)
     wait_until(lambda: locations(leader, "Running") == {"db": home.name}, SECONDS, "the start of db")
     assert shell(leader, "db", "cat /note") == "unsent"
@@ -149,7 +149,7 @@ def pool_that_fails_under_running_instances_causes_a_failover() -> None:
     pids = {name: pid_of(leader, name) for name in ("db", "app", "crashed", "web")}
     shut_down_xfs(home)
     os.kill(pids["crashed"], signal.SIGKILL)
-    pool_problem(leader, "db fails over")
+    pool_problem(leader, "Instance db has replicas")
     wait_for_failover(leader, home, "db", "app", "crashed")
     assert not any(os.path.exists(f"/proc/{pids[name]}/ns/net") for name in ("db", "app"))
     assert shell(leader, "db", "cat /note") == shell(leader, "app", "cat /files/note") == "sent"
@@ -178,8 +178,8 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     leader.covey("delete", "db-lost")
     assert list(locations(leader)) == ["db"]
     plug_in(home)
-    wait_until(lambda: not [name for name in os.listdir(f"{disk_of(home)}/containers") if name[0] != "."] or
-               home.name in replicas(leader, "db"), SECONDS, "the removal of the deleted copy")
+    wait_until(lambda: all(name[0] == "." for name in os.listdir(f"{disk_of(home)}/containers")), SECONDS,
+               "the removal of the deleted copy", every=1)
 
 
 @test(400, cost="long")
@@ -243,7 +243,7 @@ def machine_fails_over_from_a_failed_pool() -> None:
     leader.covey("replica", "update", "v1", seconds=300)
     qemu = pid_of(leader, "v1")
     shut_down_xfs(home)
-    pool_problem(leader, "v1 fails over")
+    pool_problem(leader, "Instance v1 has a replica")
     wait_for_failover(leader, home, "v1")
     assert not os.path.exists(f"/proc/{qemu}/ns/net")
     machines.wait_for_agent(leader, "v1")
