@@ -3,6 +3,7 @@
 
 #include "failover.h"
 #include "lost_copy.h"
+#include "lost_replicas.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
@@ -33,10 +34,12 @@ static int check_replicas(struct sql *sql, struct lost_objects *lost, const stru
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const bool is_newer = lost->backup_ns != 0 && replica_date_ns(&rows[i]) > lost->backup_ns;
+        const bool is_newer =
+            lost->backup_ns != 0 && replica_date_ns(&rows[i]) > lost->backup_ns && !replica_is_missing(&rows[i]);
         if (rows[i].snapshot == 0) {
-            add_note(lost, arena_printf(arena, "The replica of %s on %s is deleted%s", now->name, rows[i].location,
-                                        is_newer ? ", although it is newer than the backup" : ""));
+            add_note(lost,
+                     arena_printf(arena, "The replica of %s on %s %s", now->name, rows[i].location,
+                                  is_newer ? "is newer than the backup, and stays as a -lost copy" : "is deleted"));
         }
     }
     return STATUS_OK;
@@ -164,6 +167,16 @@ static int note_loss(struct sql *sql, struct lost_objects *lost, struct error *e
     return STATUS_OK;
 }
 
+static int keep_newer_replicas(struct sql *sql, const struct lost_objects *lost, const struct instance *now,
+                               struct error *err)
+{
+    struct lost_replicas newer = {.arena = lost->arena, .instance = now, .backup_ns = lost->backup_ns};
+    if (now == NULL || lost->backup_ns == 0) {
+        return STATUS_OK;
+    }
+    return lost_replicas_find(sql, &newer, err) == STATUS_OK ? lost_replicas_keep(sql, &newer, err) : (int)err->code;
+}
+
 static int replace_instance(struct sql *sql, struct lost_objects *lost, const struct instance *now,
                             const struct changed_volumes *volumes, struct error *err)
 {
@@ -198,6 +211,7 @@ int give_up_write(struct sql *sql, struct lost_objects *lost, struct error *err)
     if ((lost->instance != NULL && instance_load_id(sql, lost->instance->id, arena, &now, err) != STATUS_OK) ||
         note_loss(sql, lost, err) != STATUS_OK || check_objects(sql, lost, now, err) != STATUS_OK ||
         (now != NULL && lost_copy_insert(sql, now, arena, &volumes.left_instance, &name, err) != STATUS_OK) ||
+        keep_newer_replicas(sql, lost, now, err) != STATUS_OK ||
         change_volumes_give_up(sql, &volumes, arena, err) != STATUS_OK ||
         (now != NULL && replace_instance(sql, lost, now, &volumes, err) != STATUS_OK)) {
         return (int)err->code;

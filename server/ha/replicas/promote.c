@@ -3,6 +3,7 @@
  * online stops the instance. */
 #include "failover.h"
 
+#include "newer_copies.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/timestamp.h"
@@ -11,6 +12,7 @@
 #include "server/services/pools/rules.h"
 #include "suspension.h"
 #include "verify.h"
+#include <string.h>
 
 typedef Covey__V1__PromoteInstanceReplicaRequest Request;
 typedef Covey__Internal__V1__Promotion Promotion;
@@ -122,12 +124,27 @@ static int refuse_unusable(const struct promotion_check *in, const struct replic
     return error_hint(err, "\"covey cluster remove --force --dry-run %s\" names the other ways", instance->member_name);
 }
 
+static int note_newer_copies(struct sql *sql, struct promotion_check *in, const struct replica_status *chosen,
+                             struct error *err)
+{
+    const char *text = "";
+    if (newer_copies_add_replicas(sql, in->instance, chosen->replica, NULL, in->arena, &text, err) != STATUS_OK ||
+        newer_copies_add_backup(sql, in->instance, chosen, in->arena, &text, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (*text != '\0') { /* a note has neither the first space nor the last period */
+        sentences_add(&in->sharers.notes, arena_strndup(in->arena, text + 1, strlen(text) - 2), in->arena);
+    }
+    return STATUS_OK;
+}
+
 static int make_plan(struct sql *sql, struct promotion_check *in, const struct replica_choice *choice,
                      struct error *err)
 {
     const struct replica_status *chosen = choice->chosen;
     in->sharers = (struct sharers){.notes = choice->flaws};
     if (replica_choice_sharers(sql, choice, &in->sharers, in->arena, err) != STATUS_OK ||
+        note_newer_copies(sql, in, chosen, err) != STATUS_OK ||
         (!chosen->lossless && lost_host_loss_s(sql, in->instance->member, replica_date_ns(chosen->replica),
                                                &in->plan.data_loss_seconds, err) != STATUS_OK)) {
         return (int)err->code;
