@@ -35,6 +35,9 @@ static const char *describe_data(const struct failover_switch *over, const struc
     if (loss_s == LOSS_UNKNOWN) {
         return arena_printf(over->arena, "its data as of %s by a clock that ran ahead", taken);
     }
+    if (over->is_online) {
+        return arena_printf(over->arena, "its data as of %s, %lld s before the failover", taken, (long long)loss_s);
+    }
     return arena_printf(over->arena, "its data as of %s, %lld s before %s was last heard", taken, (long long)loss_s,
                         over->was->member_name);
 }
