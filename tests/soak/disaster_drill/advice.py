@@ -71,6 +71,7 @@ class Operator:
         if not result.returncode:
             self.refusals.pop(line, None)
             self.printed += commands_in(said)
+            self.check_writes(words)
             return True
         self.refusals[line] = result.stderr.strip()
         if depth == REFUSALS_MAX:
@@ -80,6 +81,14 @@ class Operator:
                 return set(words) <= set(remedy) or self.run(words, depth + 1, member, stdin)
         flags = [flag for flag in CONSENTS if flag in result.stderr and flag not in words]
         return bool(flags) and self.run(words + flags[:1], depth + 1, member, stdin)
+
+    def check_writes(self, words):
+        """Only a deletion may lose any. The commands of `admin` run without a quorum."""
+        if begins(words, "delete", "storage volume delete"):
+            for word in words:
+                self.world.ledger.give_up(word)
+        if not begins(words, "admin"):
+            self.world.ledger.check()
 
     def insist(self, words):
         """Repeats a command until it succeeds, because covey's own work may keep an instance busy."""

@@ -16,16 +16,15 @@ def seconds_of(stamp):
     return datetime.datetime.fromisoformat(stamp).timestamp()
 
 
-def ask_what_if(world):
-    return world.rest.get(f"/1.0/cluster/what-if?members={','.join(world.plan.victims)}")
+def ask_what_if(world, victims):
+    return world.rest.get(f"/1.0/cluster/what-if?members={','.join(victims)}")
 
 
-def wait_for_steady_forecast(world):
+def wait_for_steady_forecast(world, victims):
     """Leases and the replicas of stopped instances follow the set-up in the background."""
     if world.plan.healing:
         world.eventually("unlimited leases", lambda: [
-            one for one in ask_what_if(world)["instances"] if "limited lease yet" in one["reason"]])
-    world.wait_for_operations()
+            one for one in ask_what_if(world, victims)["instances"] if "limited lease yet" in one["reason"]])
 
 
 class Prediction:
@@ -38,7 +37,7 @@ class Prediction:
         self.kept_until = {}  # by disk: no earlier write may be lost. A disk without an entry may be lost altogether.
         self.promotable = []
         self.false_alarms = []  # `covey info` has predicted a total loss, although a replica survives
-        asked_at, forecast = time.time(), ask_what_if(world)
+        asked_at, forecast = time.time(), ask_what_if(world, plan.victims)
         world.note(f"what-if: {forecast}")
         self.quorum = forecast["quorum"]
         self.failovers = {one["name"]: one for one in forecast["instances"] if one["fails_over"]}
@@ -107,10 +106,11 @@ def check_returned_members(world, prediction, names):
             prediction.kept_until[disk] = math.inf
 
 
-def count_containers(host):
+def count_instances(host):
     def is_monitor(pid):
         try:
-            return pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"[lxc monitor]")
+            program = pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0]
+            return program.startswith(b"[lxc monitor]") or b"qemu-system" in program
         except OSError:
             return False
     return sum(map(is_monitor, leftovers.processes(host.dir)))
@@ -120,7 +120,7 @@ def check_removed_host(world, host):
     """It learns of its removal, runs nothing, and keeps its data."""
     world.eventually(f"{host.name} has not learned of its removal",
                      lambda: b"was removed from the cluster" not in host.rest.request("GET", "/1.0/profiles").body)
-    assert not count_containers(host), f"{host.name} has started instances after its removal"
+    assert not count_instances(host), f"{host.name} has started instances after its removal"
     if not any(host.pool_directory("btrfs").iterdir()):
         host.run(["mount", "-o", "loop", str(host.disks["btrfs"]), host.pool_paths["btrfs"]])
     stored = {path.read_bytes() for pool in POOLS for path in host.pool_directory(pool).glob("*/*/rootfs/v")}
@@ -157,8 +157,8 @@ def check_instances(world):
                     yield f"{one.name} lacks its volume"
         for host in world.hosts:
             listed = sum((one["location"], one["status"]) == (host.name, "Running") for one in records.values())
-            if (count := count_containers(host)) != listed:
-                yield f"{host.name} runs {count} containers, and lists {listed}"
+            if (count := count_instances(host)) != listed:
+                yield f"{host.name} runs {count} instances, and lists {listed}"
     world.eventually("after the recovery", lambda: list(differences()))
 
 

@@ -65,13 +65,21 @@ def boot(world, names):
         world.away.discard(name)
 
 
+def destroy_disk(world, name, pool):
+    """While the host is off."""
+    world.note(f"{name} loses the disk of {pool}")
+    world.hosts.named(name).disks[pool].unlink()
+    world.ledger.unplugged.add((name, pool))
+    world.ledger.destroy(name, [pool])
+
+
 def strike(world):
     plan = world.plan
     world.taken.append(plan.disaster)
+    world.ledger.check()
     cut_power(world, plan.members if plan.disaster == "power" else plan.victims)
     if plan.disaster == "power":
         boot(world, [name for name in plan.members if name not in plan.victims])
     if plan.disaster == "disk":
-        world.note(f"{plan.victims[0]} loses the disk of {plan.lost_pools[0]}")
-        world.hosts.named(plan.victims[0]).disks[plan.lost_pools[0]].unlink()
+        destroy_disk(world, plan.victims[0], plan.lost_pools[0])
         boot(world, plan.victims)

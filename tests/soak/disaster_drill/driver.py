@@ -3,16 +3,20 @@ import contextlib
 
 from . import checks, disasters
 from .advice import Operator
-from .plan import DISASTERS
+from .pair_plan import FAULTS
+from .pairs import Rounds
+from .plan import DISASTERS, Plan
 from .recovery import Recovery
 from .world import World
 
 STEPS = (*DISASTERS, "job", "failover", "rescue", "takeover", "return", "removal", "restore")
+PAIR_STEPS = (*FAULTS, "lag", "failover", "takeover", "older-replica", "freed-space", "move", "removal")
 
 
 def drill(world):
     world.build()
-    checks.wait_for_steady_forecast(world)
+    checks.wait_for_steady_forecast(world, world.plan.victims)
+    world.wait_for_operations()
     operator = Operator(world)
     operator.accept_present_problems()
     with disasters.running_jobs(world):
@@ -29,20 +33,25 @@ def drill(world):
     recovery.satisfy_doctor()
     recovery.try_stopped_sharers()
 
+    world.ledger.check()
     checks.check_instances(world)
     checks.check_data(world, prediction)
     checks.check_results_of_jobs(world)
     checks.check_members(world)
 
 
-def run(seed):
-    """Returns the names of the steps."""
-    world = World(seed)
+def run(seed, pair_plan=None):
+    """Returns the names of the steps. With a PairPlan, its rounds take the place of the seed's disaster."""
+    world = World(seed, pair_plan or Plan(seed))
     try:
-        drill(world)
+        if pair_plan:
+            Rounds(world).run()
+        else:
+            drill(world)
     except Exception as error:
         with contextlib.suppress(Exception):
-            for line in ("doctor", "list --all-projects -c ensL", "operation list --all-projects"):
+            for line in ("doctor", "list --all-projects -c ensL", "replica list --all-projects",
+                         "operation list --all-projects"):
                 world.note(world.attempt(line).stdout)
         raise AssertionError(f"seed {seed}, after {world.taken}: {error}") from error
     finally:

@@ -22,7 +22,6 @@ class Instruction:
 
 AVAILABILITY = "high-availability.md"
 PROMOTE = Instruction(AVAILABILITY, "Promote a replica", "covey replica promote web")
-SHUT_DOWN = Instruction(AVAILABILITY, "Use a replica of a damaged instance", "covey admin shutdown --force")
 GIVE_UP = Instruction("leaving.md", "When a host is lost", "covey cluster give-up MEMBER NAME")
 RESTORE = Instruction("restoring.md", "Restore an instance", "covey backup restore offsite web")
 RESTORE_AND_START = Instruction("restoring.md", "Restore an instance", "covey backup restore offsite web", "--start")

@@ -19,6 +19,7 @@ class Disk:
     pool: str
     member: str  # at the time of the disaster
     backed_up: bool
+    machine: bool = False  # a virtual machine without a system, or its block volume
 
     @property
     def argument(self):
@@ -37,6 +38,8 @@ class Instance(Disk):
     volume: Disk | None = None
     follows: bool = False
     copy_of: str = ""  # it shares the volume of that instance, whose replicas are older than this copy
+    bridged: bool = False  # it needs a bridge of its host
+    frequent: bool = False  # its replicas are updated every five seconds
 
     @property
     def argument(self):
@@ -51,6 +54,8 @@ class Instance(Disk):
 
 
 class Plan:
+    pools, driver, slowness = POOLS, None, 1
+
     def __init__(self, seed):
         self.dice = dice = random.Random(seed)
         self.members = [f"node{number + 1}" for number in range(dice.choice((2, 3, 3, 3, 4, 5)))]

@@ -1,36 +1,14 @@
 """The operator's goals after a disaster, in the order of the manual."""
-from harness import to_yaml
-
 from . import checks, disasters, manual
 from .advice import begins
+from .goals import Goals
 from .plan import Instance
-from .world import POOL_MIB
 
 
-class Recovery:
+class Recovery(Goals):
     def __init__(self, world, operator, prediction):
-        self.world, self.plan, self.operator, self.prediction = world, world.plan, operator, prediction
-
-    def advised(self, name, *prefixes):
-        """The doctor's commands of these kinds that have this word."""
-        return [words for words in self.operator.advice(self.operator.incidents())
-                if begins(words, *prefixes) and name in words]
-
-    def about(self, disk, instruction, **more):
-        path = f"{disk.pool}/{disk.name}"
-        names = {"offsite": self.world.target.name, "web": disk.name, "data": disk.name, "fast": disk.pool,
-                 "local/data": path, "fast/data": path}
-        return instruction.fill(names | more) + ["--project", disk.project]
-
-    def wait_for_leader(self):
-        """Until it also knows which members are absent."""
-        def differences():
-            listed = self.world.rest.get("/1.0/status")
-            return not listed["leader"] or [one for one in listed["members"] if one["state"] == "silent"
-                                            or (one["state"] == "offline") != (one["name"] in self.world.away)]
-        self.world.eventually("the status of the members", differences)
-        for name in self.world.members:
-            self.world.hosts.named(name).wait_ready()
+        super().__init__(world, operator)
+        self.prediction = prediction
 
     def rescue(self):
         self.operator.pursue("a quorum", lambda: not self.world.rest.get("/1.0/status")["leader"],
@@ -54,26 +32,6 @@ class Recovery:
             self.operator.pursue(f"{disk.name} on another member", still_away, commands)
             self.world.taken.append("takeover")
 
-    def remove(self, name):
-        self.operator.pursue(f"a cluster without {name}",
-                             lambda: f"/1.0/cluster/members/{name}" in self.world.rest.get("/1.0/cluster/members"),
-                             lambda: self.advised(name, "cluster remove"))
-        self.world.taken.append("removal")
-
-    def replace(self, name):
-        """A new host gets the name and the address. Its pools need values of its own, so it joins with a token."""
-        world, host = self.world, self.world.hosts.named(name)
-        host.erase()
-        world.hosts.boot(host)
-        host.create_dir_disk(POOL_MIB)
-        host.wait_ready()
-        token = world.covey("", *manual.ADD_MEMBER.fill({"node2": name})).split()[-1]
-        keys = [{"entity": "storage-pool", "name": pool, "key": key, "value": value}
-                for pool in host.disks for key, value in host.pool_config(pool, POOL_MIB).items()]
-        host.covey(*manual.JOIN.words, stdin=to_yaml({"cluster": {
-            "enabled": True, "server_address": host.address, "cluster_token": token, "member_config": keys}}))
-        world.away.discard(name)
-
     def restore_missing(self):
         for disk in self.plan.instances + self.plan.volumes:
             if self.prediction.newest_backup(disk) and not checks.find_copies(self.world, disk):
@@ -89,6 +47,7 @@ class Recovery:
     def welcome(self, names):
         self.wait_for_leader()
         checks.check_returned_members(self.world, self.prediction, names)
+        self.world.ledger.check()
         self.world.taken += ["return"] * len(names)
 
     def after_lost_hosts(self):
@@ -96,6 +55,7 @@ class Recovery:
         if prediction.quorum:
             self.wait_for_leader()
             checks.check_failovers(world, prediction)
+            world.ledger.check()
         else:
             world.eventually("the doctor does not report the predicted loss of the quorum",
                              lambda: not self.advised("rescue", "admin cluster"))
@@ -121,28 +81,28 @@ class Recovery:
             self.replace(name)
         self.restore_missing()
 
+    def leave_dead_pool(self, one, name):
+        """Its member stays online."""
+        def is_still_there():
+            return self.world.records()[one.name]["location"] == name
+        if one.running and one.name in self.prediction.failovers:
+            self.world.eventually(f"{one.name} does not fail over from its dead pool", is_still_there)
+            self.world.taken.append("failover")
+        else:
+            self.operator.pursue(f"{one.name} on another member", is_still_there,
+                                 lambda: [self.about(one, manual.PROMOTE)])
+            self.world.taken.append("takeover")
+        self.world.ledger.check()
+
     def after_lost_disk(self):
         world, (name,), (pool,) = self.world, self.plan.victims, self.plan.lost_pools
-        host = world.hosts.named(name)
         self.wait_for_leader()
         world.eventually("the doctor does not report the lost disk", lambda: not world.problems("pool-unavailable"))
         world.note(world.attempt("doctor").stdout)
         replicated = [one for one in self.prediction.promotable if any(map(self.plan.is_hit, one.disks))]
-        if replicated:
-            host.expected_down = True
-            world.covey("", *manual.SHUT_DOWN.words, member=name)
-            world.eventually(f"the daemon of {name} still runs", host.alive)
-            world.away.add(name)
-            for one in replicated:
-                self.bring_back(one)
-            host.start()
-            world.away.discard(name)
-            self.wait_for_leader()
-        if pool == "dir":
-            host.create_dir_disk(POOL_MIB)
-        (key, value), = host.pool_config(pool, POOL_MIB).items()
-        self.operator.insist(manual.RECREATE_POOL.fill({
-            "fast": pool, "btrfs": pool, "source=/dev/disk/by-id/NEW-DISK": f"{key}={value}", "node2": name}))
+        for one in replicated:
+            self.leave_dead_pool(one, name)
+        self.recreate_pool(name, pool)
         lost = [one for disk in self.plan.volumes + self.plan.instances
                 for one in checks.find_copies(world, disk, prefixes=("", disasters.EXTRA)) if self.plan.is_hit(one)]
         assert not lost or world.problems("disk-lost"), "the doctor does not report the lost data"
@@ -170,15 +130,3 @@ class Recovery:
                     {copy.member for disk in one.disks for copy in checks.find_copies(self.world, disk)}) > 1:
                 self.operator.insist(["start", one.name, "--project", one.project])
                 self.world.covey(f"stop --force {one.name} --project {one.project}")
-
-    def satisfy_doctor(self):
-        """No host is missing any more, and no instance is meant to stay down."""
-        operator, incidents = self.operator, []
-
-        def problems():
-            incidents[:] = operator.new_incidents()
-            return [f"[{one['check']}] {one['description']}" for incident in incidents
-                    for one in incident["problems"] if operator.is_new(one)]
-        operator.pursue("a doctor without findings", problems, lambda: [
-            words for words in operator.advice(incidents)
-            if not begins(words, "cluster remove", "cluster form", "admin cluster rescue", "stop")])

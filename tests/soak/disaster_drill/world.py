@@ -4,13 +4,17 @@ import time
 from typing import NamedTuple
 
 import background
-from data_walk.hosts import POOLS, Hosts
+import machines
+from data_walk.hosts import XFS_POOL
 from overlay_cluster import NAME as OVERLAY
 from promise_model.targets import Directory
 from random_session import SECONDS, Session
 from restic_program import use_restic
 
-from .plan import TENANT, Instance, Plan
+from .block_hosts import BlockHosts
+from .hosts import BRIDGE, DrillHosts
+from .ledger import MACHINE_DISK_MIB, Ledger
+from .plan import TENANT, Instance
 
 SPEEDUP = 3
 THRESHOLD_SECONDS = 10
@@ -25,21 +29,25 @@ class Write(NamedTuple):
 
 
 class World(Session):
-    def __init__(self, seed):
+    def __init__(self, seed, plan):
         super().__init__(seed)
-        self.plan = Plan(seed)
+        self.plan, self.ledger = plan, Ledger(self)
+        self.seconds = SECONDS * plan.slowness
         self.note(str(self.plan))
         self.writes = collections.defaultdict(list)  # by disk, oldest first
         if self.plan.restic:
             use_restic()
         self.target = Directory("restic" if self.plan.restic else "archive")
 
+    def eventually(self, what, complaints, seconds=None):
+        super().eventually(what, complaints, seconds or self.seconds)
+
     def records(self):
         """The names of the plan are unique in the whole cluster."""
         return {one["name"]: one for one in self.rest.get("/1.0/instances?recursion=1&all-projects=true")}
 
     def volume_records(self):
-        return [one | {"pool": pool} for pool in POOLS
+        return [one | {"pool": pool} for pool in self.plan.pools
                 for one in self.rest.get(f"/1.0/storage-pools/{pool}/volumes?recursion=1&all-projects=true")
                 if one["type"] == "custom" and "/" not in one["name"]]
 
@@ -49,17 +57,32 @@ class World(Session):
 
     def write(self, disks):
         for disk in disks:
+            self.ledger.write(disk)
             content = f"write {len(self.writes[disk]) + 1} to {disk.name}\n".encode() + self.dice.randbytes(FILE_BYTES)
             self.rest.post(disk.url("/files") + "&path=/v", content, timeout=SECONDS)
             self.hosts.named(disk.member).sync(disk.pool)
             self.writes[disk].append(Write(content, time.time()))
 
-    def create_cluster(self):
-        background.speed_up(SPEEDUP)
-        self.hosts = Hosts(len(self.plan.members), config={"cluster.offline_threshold": str(THRESHOLD_SECONDS)})
+    def create_hosts(self, config):
+        plan = self.plan
+        config = config | {"cluster.offline_threshold": str(THRESHOLD_SECONDS * plan.slowness)}
+        if plan.driver:
+            self.hosts = BlockHosts(len(plan.members), plan.driver, config=config)
+        else:
+            background.speed_up(SPEEDUP)
+            self.hosts = DrillHosts(len(plan.members), config=config)
         self.hosts.create_pools(POOL_MIB)
+        if XFS_POOL in plan.pools:
+            self.hosts.create_xfs_pool(POOL_MIB)
+        if any(one.machine for one in plan.instances):
+            machines.need_machines()
+            for host in self.hosts:
+                host.rest.patch("/1.0", {"config": {"vm.emulation": "true"}})
+
+    def create_cluster(self, config=None):
+        self.create_hosts(config or {})
         self.rest.patch("/1.0", {"config": self.target.config() | {"backups.compression_algorithm": "lz4"}})
-        devices = {"root": {"type": "disk", "path": "/", "pool": POOLS[0]}}
+        devices = {"root": {"type": "disk", "path": "/", "pool": self.plan.pools[0]}}
         if self.plan.overlay:
             self.hosts.create_overlay()
             devices["eth0"] = {"type": "nic", "network": OVERLAY, "name": "eth0"}
@@ -67,29 +90,50 @@ class World(Session):
             self.hosts.import_image()
         self.request("POST", "/1.0/projects", {"name": TENANT, "config": {
             "features.images": "false", "restricted": "true", "restricted.backups": "allow",
-            "restricted.snapshots": "allow"}})
+            "restricted.snapshots": "allow", "restricted.devices.nic": "allow"}})
         for project in ("default", TENANT):
             self.request("PUT", f"/1.0/profiles/default?project={project}",
                          {"devices": devices, "config": {"replica.schedule": "0 0 29 2 *"}})
         self.request("DELETE", "/1.0/storage-pools/default")
 
+    def create_volume(self, one):
+        block = {"content_type": "block", "config": {"size": f"{MACHINE_DISK_MIB}MiB"}} if one.machine else {}
+        self.request("POST", f"/1.0/storage-pools/{one.pool}/volumes/custom?project={one.project}&target={one.member}",
+                     {"name": one.name} | block)
+
     def create_instance(self, one):
         devices = {"root": {"type": "disk", "path": "/", "pool": one.pool}}
-        if one.volume:
-            devices["data"] = {"type": "disk", "path": "/data", "pool": one.volume.pool, "source": one.volume.name}
-        source = ({"type": "copy", "source": one.copy_of, "share_volumes": True} if one.copy_of
-                  else {"type": "image", "alias": "busybox"})
         config = {"replica.members": one.replicas, "volumes.follow": one.follows,
                   "security.protection.delete": one.delete_protected}
+        source = {"type": "image", "alias": "busybox"}
+        if one.copy_of:
+            source = {"type": "copy", "source": one.copy_of, "share_volumes": True}
+        if one.machine:
+            source = {"type": "none"}
+            devices["root"]["size"] = f"{MACHINE_DISK_MIB}MiB"
+            config |= machines.BIOS | {"limits.memory": 64 << 20, "boot.host_shutdown_timeout": 1}
+        if one.volume:
+            devices["data"] = {"type": "disk", "pool": one.volume.pool, "source": one.volume.name}
+            devices["data"] |= {} if one.machine else {"path": "/data"}
+        if one.bridged:
+            devices["eth1"] = {"type": "nic", "nictype": "bridged", "parent": BRIDGE}
         self.request("POST", f"/1.0/instances?project={one.project}&target={one.member}", {
             "name": one.name, "devices": devices, "config": {key: str(value).lower() for key, value in config.items()},
-            "source": source})
+            "source": source, "type": "virtual-machine" if one.machine else "container"})
         if one.running:
             self.request("PUT", one.url("/state"), {"action": "start"})
 
+    def create_backup(self, one):
+        with self.ledger.backing_up(one.disks if isinstance(one, Instance) else [one]):
+            self.covey(f"backup create {self.target.name} {one.argument} --project {one.project}")
+
+    def turn_healing_on(self):
+        threshold = THRESHOLD_SECONDS * self.plan.slowness
+        self.request("PATCH", "/1.0", {"config": {"cluster.healing_threshold": str(threshold)}})
+
     def back_up(self, disks):
         for one in [one for one in disks if one.backed_up and not self.plan.users(one)]:
-            self.covey(f"backup create {self.target.name} {one.argument} --project {one.project}")
+            self.create_backup(one)
 
     def replicate(self, disks):
         for one in [one for one in disks if isinstance(one, Instance) and one.replicas]:
@@ -101,8 +145,7 @@ class World(Session):
         self.create_cluster()
         originals, twins = ([one for one in plan.instances if bool(one.copy_of) == copied] for copied in (False, True))
         for one in plan.volumes:
-            self.request("POST", f"/1.0/storage-pools/{one.pool}/volumes/custom?project={one.project}"
-                                 f"&target={one.member}", {"name": one.name})
+            self.create_volume(one)
         for one in originals:
             self.create_instance(one)
         for one in originals + plan.volumes if plan.snapshots else ():
@@ -113,7 +156,7 @@ class World(Session):
             copy(originals + plan.volumes)
         self.covey(f"cluster wait --timeout {SECONDS}")
         if plan.healing:
-            self.request("PATCH", "/1.0", {"config": {"cluster.healing_threshold": str(THRESHOLD_SECONDS)}})
+            self.turn_healing_on()
         for one in twins:
             self.create_instance(one)
         self.write(twins)

@@ -1,0 +1,112 @@
+"""Hosts with a pool of ZFS or LVM in place of btrfs. They need the kernel of tests/vm/run."""
+import contextlib
+import os
+import pathlib
+import subprocess
+
+from data_walk.hosts import SECONDS, capture_disk, loop_devices
+from harness import wait_until
+from published import plug
+
+from .hosts import DrillHost, DrillHosts
+
+NAME_KEYS = {"zfs": "zfs.pool_name", "lvm": "lvm.vg_name"}
+SLOW_SECONDS = 900
+DATASET_BYTES = 256 << 10  # the creation of one fails without free space
+
+
+def output(*command):
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+def succeeds(*command):
+    return subprocess.run(command, check=False).returncode == 0
+
+
+class BlockHost(DrillHost):
+    """All hosts share a kernel, so each one's ZFS pool or volume group has a name of its own."""
+    driver = ""
+
+    def add_block_pool(self, driver):
+        self.driver = driver
+        del self.disks["btrfs"], self.pool_paths["btrfs"]
+        self.disks[driver] = pathlib.Path(self.dir, "disks", f"{driver}.img")
+        self.pool_paths[driver] = f"{self.dir}/storage-pools/{driver}"
+
+    def pool_config(self, pool, size_mib):
+        config = super().pool_config(pool, size_mib)
+        if pool == self.driver:
+            config[NAME_KEYS[pool]] = f"{self.name}-{os.urandom(2).hex()}"
+        return config
+
+    def own_groups(self):
+        """The names of the host's ZFS pools or volume groups."""
+        command = ("zpool", "list", "-Ho", "name") if self.driver == "zfs" else ("vgs", "--noheadings", "-o", "vg_name")
+        return [name for name in output(*command).split() if name.startswith(f"{self.name}-")]
+
+    def release_disk(self):
+        for name in self.own_groups():
+            command = ("zpool", "export", name) if self.driver == "zfs" else ("vgchange", "--activate", "n", name)
+            wait_until(lambda: succeeds(*command), SLOW_SECONDS, f"the release of {name}", every=1)
+        for device in loop_devices(self.disks[self.driver]):
+            output("losetup", "--detach", f"/dev/{device.name}")
+
+    def full(self, pool, spare_bytes):
+        return self.reserved(spare_bytes) if pool == "zfs" else super().full(pool, spare_bytes)
+
+    @contextlib.contextmanager
+    def reserved(self, spare_bytes):
+        """ZFS cannot allocate a file in advance, so another dataset reserves the free space."""
+        name, = self.own_groups()
+        output("zpool", "sync", name)
+        size = int(output("zfs", "get", "-Hpo", "value", "available", name)) - spare_bytes - DATASET_BYTES
+        output("zfs", "create", "-o", "mountpoint=none", "-o", f"reservation={size}", f"{name}/filler")
+        yield
+        output("zfs", "destroy", f"{name}/filler")
+
+    def wait_ready(self, seconds=SLOW_SECONDS):
+        return super().wait_ready(seconds)
+
+    def run(self, command, **options):
+        return super().run(command, **{"seconds": SLOW_SECONDS} | options)
+
+    @property
+    def rest(self):
+        client = super().rest
+        client.timeout = SLOW_SECONDS
+        return client
+
+
+class BlockHosts(DrillHosts):
+    member_class = BlockHost
+
+    def __init__(self, count, driver, **options):
+        self.driver = driver
+        super().__init__(count, **options)
+
+    def wait_online(self, seconds=SLOW_SECONDS, names=None):
+        super().wait_online(seconds, names)
+
+    def create_pools(self, size_mib):
+        for member in self:
+            member.create_dir_disk(size_mib)
+            member.add_block_pool(self.driver)
+        for pool, config in (self.driver, {"volume.size": "64MiB"}), ("dir", {}):
+            for member in self:
+                self[1].rest.post(f"/1.0/storage-pools?target={member.name}",
+                                  {"name": pool, "driver": pool, "config": member.pool_config(pool, size_mib)})
+            self[1].rest.post("/1.0/storage-pools", {"name": pool, "driver": pool, "config": config})
+
+    def power_off(self, member, clean=False):
+        """ZFS must be exported, so it keeps its cached writes."""
+        images = [image for image in member.disks.values() if loop_devices(image)]
+        plug(self, member, False)
+        self.kill_processes(member)
+        member.kill()
+        for image in images:
+            wait_until(lambda: capture_disk(image), SLOW_SECONDS, f"a copy of {image}")
+        member.holder.communicate()
+        member.release_disk()
+        for image in images:
+            wait_until(lambda: not loop_devices(image), SECONDS, f"{image} to be unmounted", every=0.2)
+            os.replace(f"{image}.captured", image)
