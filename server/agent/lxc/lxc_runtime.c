@@ -3,6 +3,7 @@
 
 #include "config.h"
 #include "container.h"
+#include "pause.h"
 #include "proto/core/program.h"
 #include "raw_lxc.h"
 #include "seccomp.h"
@@ -252,6 +253,8 @@ const struct runtime runtime_lxc = {
     .kill = container__kill,
     .freeze = freeze,
     .thaw = thaw,
+    .pause = container__pause,
+    .end_pause = container__end_pause,
     .list = list,
     .probe = probe,
     .state = read_state,

@@ -54,6 +54,12 @@ struct runtime_shutdown {
     bool ignored; /* the guest cannot handle the request yet */
 };
 
+/* Zeroed while there is none. */
+struct runtime_pause {
+    int guard; /* the process that ends the pause if the daemon dies */
+    int lease;
+};
+
 /* Adds the parts of one device to the view. */
 struct runtime_device {
     const char *type;
@@ -91,6 +97,10 @@ struct runtime {
     int (*kill)(struct host *host, const char *key, struct error *err);
     int (*freeze)(struct host *host, const char *key, struct error *err);
     int (*thaw)(struct host *host, const char *key, struct error *err);
+    /* A freeze for a copy. If the daemon dies, it ends, provided that QUIESCE_MARKER contains `owner`. After a success,
+     * call `end_pause`, which returns whether it has thawed the instance. Both are NULL if `capture` has that job. */
+    int (*pause)(struct host *host, const char *key, const char *owner, struct runtime_pause *out, struct error *err);
+    bool (*end_pause)(struct runtime_pause *pause, bool thaws);
     /* NULL unless guests have file systems of their own, on disks that can be copied while they run (capture.h). */
     const struct runtime_capture *capture;
 

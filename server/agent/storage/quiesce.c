@@ -1,5 +1,5 @@
 /* See quiesce.h. Markers in the run-time directory record that an instance was paused, and that its disks are being
- * copied, so that the next daemon undoes that if this one dies. */
+ * copied, so that the next daemon undoes what is left of that if this one dies. */
 #include "quiesce.h"
 
 #include "owners.h"
@@ -13,6 +13,7 @@
 #include "server/model/backups/consistency.h"
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define COPY_MARKER "copying"
@@ -22,6 +23,18 @@ enum { STALL_MS_MAX = 120 * 1000 }; /* of the copies, without any progress */
 static char *mark_path(const struct host *host, const char *key)
 {
     return runtime_file(host, key, QUIESCE_MARKER);
+}
+
+/* Tells this daemon's markers from those of the next one. The caller frees the result. */
+static char *mark_owner(void)
+{
+    return xasprintf("%d", (int)getpid());
+}
+
+static int write_mark(const char *mark, struct error *err)
+{
+    AUTO(free_memory) char *owner = mark_owner();
+    return file_write_passing(mark, owner, strlen(owner), 0600, err);
 }
 
 /* Logs a failure, and keeps the marker in that case. */
@@ -185,6 +198,11 @@ void quiesce__freeze_guest(struct quiesce *quiesce)
 void quiesce__flush_guest(struct quiesce *quiesce)
 {
     hold_guest(quiesce, (struct runtime_hold){.freezes = true});
+    quiesce__hold_guest(quiesce);
+}
+
+void quiesce__hold_guest(struct quiesce *quiesce)
+{
     release_guest(quiesce);
     hold_guest(quiesce, (struct runtime_hold){0});
 }
@@ -202,16 +220,33 @@ static bool has_stopped(const struct quiesce *quiesce, int64_t pid)
            now.state == RUNTIME_STOPPED;
 }
 
+/* Returns whether that has thawed the instance. */
+static bool end_pause(struct quiesce *quiesce, bool thaws)
+{
+    return quiesce->pause.guard != 0 && quiesce->one->runtime->end_pause(&quiesce->pause, thaws);
+}
+
+static int freeze_instance(struct quiesce *quiesce, struct error *err)
+{
+    const struct runtime *runtime = quiesce->one->runtime;
+    if (runtime->pause == NULL) {
+        return runtime->freeze(quiesce->host, quiesce->one->key, err);
+    }
+    AUTO(free_memory) char *owner = mark_owner();
+    end_pause(quiesce, false);
+    return runtime->pause(quiesce->host, quiesce->one->key, owner, &quiesce->pause, err);
+}
+
 static int pause_instance(struct quiesce *quiesce, int64_t init_pid, struct error *err)
 {
     char *mark = mark_path(quiesce->host, quiesce->one->key);
-    if (file_write_passing(mark, "", 0, 0600, err) != STATUS_OK) {
+    if (write_mark(mark, err) != STATUS_OK) {
         free(mark);
         return (int)err->code;
     }
     quiesce->mark = mark;
     crash_point("quiesce:before-freeze");
-    const int status = quiesce->one->runtime->freeze(quiesce->host, quiesce->one->key, err);
+    const int status = freeze_instance(quiesce, err);
     if (status == STATUS_OK || init_pid <= 0 || !has_stopped(quiesce, init_pid)) {
         return status;
     }
@@ -235,6 +270,9 @@ int quiesce__pause(struct quiesce *quiesce, struct error *err)
     if (instances__alive(now) && now != INSTANCE_FROZEN && pause_instance(quiesce, init_pid, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (quiesce->has_processes && now == INSTANCE_FROZEN) {
+        (void)freeze_instance(quiesce, ERROR_IGNORED); /* only for its guard: the user may resume the container */
+    }
     if (quiesce->has_processes) {
         host_job_share(quiesce->job);
     }
@@ -252,7 +290,7 @@ int quiesce__set_user_pause(const struct host_job *job, bool is_paused, struct e
     if (is_paused && unlink(mark) < 0 && errno != ENOENT) {
         return error_errno(err, errno, "Failed to remove %s", mark);
     }
-    if (!is_paused && file_write_passing(mark, "", 0, 0600, err) != STATUS_OK) {
+    if (!is_paused && write_mark(mark, err) != STATUS_OK) {
         return (int)err->code;
     }
     registry__lock(job->host);
@@ -297,7 +335,11 @@ void quiesce__resume(struct quiesce *quiesce)
         reread_mark(quiesce);
     }
     quiesce->has_processes = false;
-    if (quiesce->mark != NULL && was_killed) {
+    if (end_pause(quiesce, quiesce->mark != NULL && !was_killed)) {
+        if (unlink(quiesce->mark) < 0 && errno != ENOENT) {
+            log_error("instance.thaw", "path=%s errno=%d", quiesce->mark, errno);
+        }
+    } else if (quiesce->mark != NULL && was_killed) {
         undo_pause(quiesce->host, quiesce->one);
     } else if (quiesce->mark != NULL) {
         thaw_instance(quiesce->host, quiesce->one->key, quiesce->mark);
@@ -324,13 +366,15 @@ bool quiesce__notice_stop(struct quiesce *quiesce)
 
 void quiesce__offer(struct quiesce *quiesce)
 {
-    covey_assert(quiesce->owns_job && !quiesce->copies && !quiesce->holds);
+    covey_assert(quiesce->owns_job && !quiesce->copies && !quiesce->hold.freezes);
     host_job_offer(quiesce->job, undo_pause);
 }
 
 bool quiesce__reclaim(struct quiesce *quiesce)
 {
     if (quiesce->job != NULL && !host_job_reclaim(quiesce->job)) {
+        end_pause(quiesce, false);
+        release_guest(quiesce);
         forget_mark(quiesce);
         host_job_end(&quiesce->job);
         *quiesce = (struct quiesce){0};
@@ -377,6 +421,15 @@ static void record_thawed(struct host *host, const char *key)
     registry__unlock(host);
 }
 
+static bool has_ended(struct host *host, const char *key)
+{
+    registry__lock(host);
+    const struct instance *one = instances__find(host, key);
+    const bool is_stopped = one != NULL && one->status == INSTANCE_STOPPED;
+    registry__unlock(host);
+    return is_stopped;
+}
+
 /* A machine that a user has frozen has no mark, but gives up its disks when it writes its state. */
 static void recover_frozen(struct host *host, const char *key)
 {
@@ -398,7 +451,9 @@ void quiesce__recover(struct host *host)
     for (size_t i = 0; i < json_array_size(keys); i++) {
         const char *key = json_string_value(json_array_get(keys, i));
         char *mark = mark_path(host, key);
-        if (access(mark, F_OK) == 0 && thaw_instance(host, key, mark)) {
+        if (has_ended(host, key)) { /* the marker must not outlive the paused run */
+            unlink(mark);
+        } else if (access(mark, F_OK) == 0 && thaw_instance(host, key, mark)) {
             record_thawed(host, key);
         }
         free(mark);

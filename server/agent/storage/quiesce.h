@@ -19,6 +19,7 @@ struct quiesce {
     const struct runtime_capture *capture; /* NULL unless it is a machine that runs */
     bool copies, holds;
     struct runtime_hold hold;
+    struct runtime_pause pause;
     const char *consistency; /* of what was read until quiesce__resume() (server/model/backups/consistency.h) */
 };
 
@@ -36,7 +37,10 @@ int quiesce__await_copies(struct quiesce *quiesce, struct rpc_call *call, struct
 void quiesce__freeze_guest(struct quiesce *quiesce);
 /* Instead, before its state is saved: the guest only flushes them. */
 void quiesce__flush_guest(struct quiesce *quiesce);
-/* Stops the instance's processes or CPUs. The copies of its disks are complete then. */
+/* Instead, if the machine's disks are not read: the guest does nothing. */
+void quiesce__hold_guest(struct quiesce *quiesce);
+/* Stops the instance's processes or CPUs. The copies of its disks are complete then. If the daemon dies, a container
+ * continues automatically, and so does a machine after one of the three steps above. */
 int quiesce__pause(struct quiesce *quiesce, struct error *err);
 /* A user's pause or resume, in a HOST_JOB_CONTROL that has joined a copy. The container stays frozen; this only decides
  * whether quiesce__resume() thaws it. */
@@ -49,7 +53,7 @@ void quiesce__resume(struct quiesce *quiesce);
 bool quiesce__notice_stop(struct quiesce *quiesce);
 
 /* Lets a stop take the instance, and end its pause. Only for HOST_JOB_PAUSE, directly after quiesce__begin() or
- * quiesce__pause() and without the other steps. The next step must be quiesce__reclaim(). */
+ * quiesce__pause(), and without other steps than quiesce__hold_guest(). The next must be quiesce__reclaim(). */
 void quiesce__offer(struct quiesce *quiesce);
 /* Returns false, and zeroes the struct, if another operation has taken the instance. It may have run since then. */
 bool quiesce__reclaim(struct quiesce *quiesce);

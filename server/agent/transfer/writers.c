@@ -213,6 +213,7 @@ static void pause_writer(struct writers *writers, struct held_writer *held)
     if (!quiesce__reclaim(&held->quiesce)) {
         return; /* writers__resume() notices this */
     }
+    quiesce__hold_guest(&held->quiesce);
     if (quiesce__pause(&held->quiesce, &err) != STATUS_OK && !quiesce__notice_stop(&held->quiesce)) {
         log_warn("volume.writer", "instance=%s text=\"%s\"", held->key, err.text);
         writers->may_write = true;

@@ -1,5 +1,6 @@
 /* covey-instance: commands on containers and files. What needs the libraries of archives is in covey-archive
  * (../archive/main.c), for a program takes as long to start as its libraries take to load. */
+#include "server/helpers/common/pause_protocol.h"
 #include "server/helpers/common/rsync.h"
 #include "server/helpers/instance/container/commands.h"
 #include "server/helpers/instance/container/machine_servers.h"
@@ -63,6 +64,8 @@ int main(int argc, char **argv)
         return helper__serve_files();
     if (argc == 2 && str_eq(argv[1], "mount-disks"))
         return helper__mount_disks();
+    if (argc == 5 && str_eq(argv[1], PAUSE_COMMAND))
+        return helper__pause(argv[2], argv[3], argv[4]);
     if (argc == 8 && str_eq(argv[1], "serve-syscalls")) {
         syscall_rules = (struct syscall_rules){argv[2], argv[3], *argv[4] != '\0', *argv[5] != '\0', argv[6]};
         return helper__serve_syscalls(argv[7]);

@@ -23,6 +23,8 @@ int helper__remove_tree(const json_t *in, json_t *out, struct error *err);
 int helper__exec(void);
 /* Likewise. mount_disks.c describes the protocol. */
 int helper__mount_disks(void);
+/* Likewise; see server/helpers/common/pause_protocol.h. */
+int helper__pause(const char *lxcpath, const char *name, const char *owner);
 /* Resolves the symbolic links on the paths of "mounts" (disks and device nodes) as the container will see them: below
  * the directory "root", with the other mounts in place. With "mounted", the root is that of a running container, so
  * /dev, /proc and /sys are the real ones. Answers "paths" in the same order, with null for a path that needs no change.
