@@ -94,7 +94,7 @@ static int plan_transfer(struct sql *sql, struct move *move, struct error *err)
     if (move->keeps_snapshots) {
         transfer_keep_snapshots(transfer);
     }
-    if (!move->shared && replica_swap_plan_root(sql, &move->cargo.swap, move->now, transfer, err) != STATUS_OK) {
+    if (!move->shared && replica_swap_plan_root(sql, &move->cargo.swap, move->now, &move->there, transfer, err) != STATUS_OK) {
         return (int)err->code;
     }
     const int status = !move->shared            ? transfer_record_retry(sql, transfer, err)

@@ -2,8 +2,10 @@
 #include "replica_swap.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "server/cluster/members.h"
 #include "server/model/storage/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
+#include "server/services/pools/pools.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/replica_exact.h"
@@ -26,7 +28,7 @@ static void add_volume(struct replica_swap *swap, int64_t row, const struct sett
     swap->volumes[swap->count++] =
         (struct swapped_volume){row, transfer, config_flag(config, KEEP_LAST_CONTENTS_KEY, true) != 0};
     transfer->replica = replica != NULL ? replica_volume(transfer, replica) : NULL;
-    transfer->compare = !swap->exact;
+    transfer->compare = swap->replaces && !swap->exact;
 }
 
 /* The destination is still asked for the snapshot, and fetches it if the files are missing. */
@@ -46,24 +48,47 @@ static const struct replica *find_replica(const struct replica *rows, size_t cou
     return NULL;
 }
 
-static int find_other_replica(struct sql *sql, struct replica_swap *swap, const struct transfer *root,
-                              struct error *err)
+/* `usable` counts those to which the instance could fail over after the move. */
+static int count_other_replicas(struct sql *sql, struct replica_swap *swap, const struct transfer *root,
+                                int64_t *usable, struct error *err)
 {
-    struct replica *rows = NULL;
-    size_t count = 0;
+    struct sql_stmt *rows = sql_query(sql,
+                                      "SELECT r.node_id, r.storage_pool_id, n.state FROM instances_replicas r"
+                                      " JOIN nodes n ON n.id = r.node_id WHERE r.instance_id = ?1 AND r.snapshot_id = 0"
+                                      " AND r.node_id NOT IN (?2, ?3) AND r.state <> ?4",
+                                      "iiii", swap->instance, (int64_t)root->member, (int64_t)root->from,
+                                      (int64_t)REPLICA_DAMAGED);
     swap->is_only_replica = true;
-    const int status = replicas_load(sql, &(struct replica_filter){.instance = swap->instance}, op_arena(root->op),
-                                     &rows, &count, err);
-    for (size_t i = 0; i < count; i++) {
-        if (rows[i].snapshot == 0 && rows[i].member != root->member && rows[i].state != REPLICA_DAMAGED) {
-            swap->is_only_replica = false;
-        }
+    while (sql_next(rows)) {
+        swap->is_only_replica = false;
+        *usable += member_online(the_daemon, (uint64_t)sql_int(rows, 0)) && sql_int(rows, 1) == root->owner.pool_id &&
+                   sql_int(rows, 2) != MEMBER_EVACUATED;
     }
-    return status;
+    return sql_done(rows, err);
+}
+
+static bool lacks_replicas(const struct instance *instance, int64_t usable)
+{
+    const char *text = settings_get(&instance->expanded.config, "replica.members");
+    int64_t wanted = 0;
+    return text != NULL && parse_i64(text, 0, INT64_MAX, &wanted) == 0 && usable < wanted;
+}
+
+static int start_from_replica(struct sql *sql, struct replica_swap *swap, const struct replica *replica,
+                              struct arena *arena, struct error *err)
+{
+    if (replica_is_exact(sql, replica, &swap->exact, err) != STATUS_OK ||
+        replica_parts_load(sql, swap->instance, arena, &swap->parts, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    swap->replaces = true;
+    swap->exact = swap->exact && !replica_predates_evidence(replica);
+    swap->empty_parts = replica->empty_parts;
+    return STATUS_OK;
 }
 
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
-                           struct transfer *root, struct error *err)
+                           const struct instance *there, struct transfer *root, struct error *err)
 {
     const struct replica_filter filter = {.instance = now->id, .member = root->member};
     struct arena *arena = op_arena(root->op);
@@ -80,17 +105,20 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
         }
     }
     const struct replica *replica = find_replica(rows, count, now->pool_id, 0);
-    if (replica == NULL || root->member == now->member || root->owner.pool_id != now->pool_id) {
+    if (root->member == now->member || root->owner.pool_id != now->pool_id) {
         return STATUS_OK;
     }
-    if (replica_is_exact(sql, replica, &swap->exact, err) != STATUS_OK ||
-        find_other_replica(sql, swap, root, err) != STATUS_OK ||
-        replica_parts_load(sql, now->id, arena, &swap->parts, err) != STATUS_OK) {
+    int64_t usable = 0;
+    bool is_remote = false;
+    if (count_other_replicas(sql, swap, root, &usable, err) != STATUS_OK ||
+        pool_is_remote(sql, now->pool_id, &is_remote, err) != STATUS_OK ||
+        (replica != NULL && start_from_replica(sql, swap, replica, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    swap->exact = swap->exact && !replica_predates_evidence(replica);
-    swap->empty_parts = replica->empty_parts;
-    add_volume(swap, 0, &now->expanded.config, root, replica->volume);
+    if (replica == NULL && (is_remote || !lacks_replicas(there, usable))) {
+        return STATUS_OK;
+    }
+    add_volume(swap, 0, &now->expanded.config, root, replica != NULL ? replica->volume : NULL);
     for (size_t i = 0; i < root->snapshot_count && swap->exact; i++) {
         const struct replica *copy = find_replica(rows, count, now->pool_id, root->snapshots[i].row);
         if (copy != NULL) {
@@ -103,7 +131,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
 void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer)
 {
     const int64_t row = volume->id;
-    if (swap->count == 0) {
+    if (swap->count == 0 || volume->remote) {
         return;
     }
     const struct replica_part *replica = replica_parts_find(&swap->parts, transfer->member, row, 0);
@@ -193,8 +221,7 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
         return STATUS_OK;
     }
     return error_set(err, STATUS_DATA_LOSS,
-                     "%s. To continue from a replica, run \"covey admin shutdown --force\" on that member, and then "
-                     "\"covey replica promote\"",
+                     "%s. To continue from a replica, run \"covey replica promote\"",
                      why.text);
 }
 
@@ -236,7 +263,7 @@ static int check_root(const struct transfer *root, struct error *err)
 
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
 {
-    if (swap->count == 0) {
+    if (!swap->replaces) {
         return STATUS_OK;
     }
     const struct transfer *root = swap->volumes[0].transfer;
@@ -349,7 +376,7 @@ int replica_swap_switch(struct sql *sql, const struct replica_swap *swap, struct
 
 void replica_swap_merge(const struct replica_swap *swap)
 {
-    for (size_t i = 0; i < swap->count; i++) {
+    for (size_t i = 0; i < swap->count && swap->replaces; i++) {
         const struct transfer *transfer = swap->volumes[i].transfer;
         const struct agent_route route = to_agent(transfer->member, op_arena(transfer->op), TRANSFER_MS);
         struct error why = ERROR_INIT; /* the next use of the volume tries again, and reports a failure */

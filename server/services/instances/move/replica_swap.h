@@ -1,6 +1,7 @@
-/* A move to a member that has a replica of the instance. The new volumes start from that replica, which stays usable
- * until the switch. The switch takes over its snapshots, drops the rest, and keeps the former volumes as a replica
- * on the source. Without such a replica, these functions do nothing. Thread: the operation's. */
+/* The replicas in a move. If the destination has one, the new volumes start from it, and it stays usable until the
+ * switch, which takes over its snapshots and drops the rest. The switch keeps the former volumes as a replica on the
+ * source, if the instance would otherwise have fewer than it had or should have. For other moves, these functions do
+ * nothing. Thread: the operation's. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_REPLICA_SWAP_H
 
@@ -14,18 +15,19 @@ struct volume;
 struct replica_swap { /* starts zeroed; its memory belongs to the operation's arena */
     int64_t instance;
     int64_t rest_mark;       /* before the copy */
+    bool replaces;           /* the destination has a replica */
     bool exact;              /* see replica_exact.h */
     bool is_only_replica;    /* no other member could supply the last contents of an emptied volume */
     const char *empty_parts; /* of the replica */
     struct replica_parts parts;
     struct swapped_volume *volumes; /* the root first */
-    size_t count;                   /* 0 if the move does not start from a replica */
+    size_t count;                   /* 0 if the source keeps no replica */
 };
 
 /* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row.
  * FAILED_PRECONDITION if the target's replica is held. */
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
-                           struct transfer *root, struct error *err);
+                           const struct instance *there, struct transfer *root, struct error *err);
 void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer);
 /* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Fails if the move would replace
  * the last contents of a volume. Blocks. */
