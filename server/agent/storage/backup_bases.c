@@ -6,7 +6,6 @@
 #include "server/agent/storage/drivers/ceph_backup_base.h"
 #include "server/agent/storage/drivers/path_lock.h"
 #include "server/agent/storage/drivers/zfs.h"
-#include "server/model/storage/pool_fill.h"
 #include "server/model/unchanged.h"
 #include "volumes.h"
 #include <dirent.h>
@@ -205,9 +204,8 @@ static bool is_due(const char *pool, int64_t interval_ms)
     return due;
 }
 
-void backup_bases__tidy(struct host *host, const PoolSpec *spec, uint64_t used_bytes, uint64_t total_bytes)
+void backup_bases__tidy(struct host *host, const PoolSpec *spec, bool is_full)
 {
-    const bool is_full = pool_fill_percent(used_bytes, total_bytes) >= POOL_FULL_PERCENT;
     const int64_t limit_s = is_full ? INT64_MAX : time(NULL) - AGE_S_MAX;
     struct error err = ERROR_INIT;
     struct pool pool;

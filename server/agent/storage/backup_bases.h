@@ -29,8 +29,8 @@ json_t *backup_bases__describe_snapshot(const struct backup_disk *disk, const js
 
 /* Replaces the base by the view. */
 int backup_bases__keep(const struct backup_disk *disk, const json_t *view, const char *id, struct error *err);
-/* Removes the bases that no backup has used for long, or all if the pool is nearly full. Does that at most hourly, or
+/* Removes the bases that no backup has used for long, or all if the pool is almost full. Does that at most hourly, or
  * each minute in a full pool. */
-void backup_bases__tidy(struct host *host, const PoolSpec *spec, uint64_t used_bytes, uint64_t total_bytes);
+void backup_bases__tidy(struct host *host, const PoolSpec *spec, bool is_full);
 
 #endif

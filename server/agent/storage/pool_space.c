@@ -3,7 +3,10 @@
 
 #include "backup_bases.h"
 #include "server/agent/storage/drivers/disks.h"
+#include "server/agent/storage/drivers/xfs_reserve.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/storage/pool_fill.h"
+#include "server/model/storage/xfs_pools.h"
 #include "volume_sizes.h"
 
 #include <dirent.h>
@@ -21,13 +24,59 @@ void pool_space_observe(const struct pool_observer *observer)
     pool_observer = observer;
 }
 
+static struct {
+    pthread_mutex_t lock; /* protects the next field */
+    json_t *directories;  /* its keys */
+} full_pools = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+static void note_fill(const char *directory, bool is_full)
+{
+    pthread_mutex_lock(&full_pools.lock);
+    if (full_pools.directories == NULL) {
+        full_pools.directories = json_object();
+    }
+    if (is_full) {
+        json_object_set_new_nocheck(full_pools.directories, directory, json_true());
+    } else {
+        json_object_del(full_pools.directories, directory);
+    }
+    pthread_mutex_unlock(&full_pools.lock);
+}
+
+bool pool_space__is_almost_full(const char *path)
+{
+    const char *directory = NULL;
+    const json_t *unused = NULL;
+    bool found = false;
+    pthread_mutex_lock(&full_pools.lock);
+    json_object_foreach(full_pools.directories, directory, unused)
+    {
+        found = found || (str_prefix(path, directory) && path[strlen(directory)] == '/');
+    }
+    pthread_mutex_unlock(&full_pools.lock);
+    return found;
+}
+
+static void react_to_fill(struct host *host, const PoolSpec *spec, bool is_full)
+{
+    struct pool pool;
+    if (pool__open(host, spec, &pool, ERROR_IGNORED) == STATUS_OK) { /* the measurement has just opened it */
+        note_fill(pool.folder, is_full);
+        if (!is_full && pool_is_xfs(spec)) {
+            xfs_reserve__fill(pool.folder);
+        }
+    }
+    pool__close(&pool);
+    backup_bases__tidy(host, spec, is_full);
+}
+
 void pool_space__measured(struct host *host, const PoolSpec *spec, Covey__V1__StoragePoolResources *resources)
 {
     if (pool_observer != NULL) {
         resources->full_in_seconds =
             pool_observer->measured(spec->name, resources->space->used, resources->space->total);
     }
-    backup_bases__tidy(host, spec, resources->space->used, resources->space->total);
+    react_to_fill(host, spec, pool_fill_is_almost_full(resources->space->used, resources->space->total));
     volume_sizes__refresh(host, spec);
 }
 

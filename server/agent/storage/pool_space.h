@@ -17,6 +17,8 @@ void pool_space_observe(const struct pool_observer *observer);
 /* The first completes the figures of a pool, and lets its volumes be measured. */
 void pool_space__measured(struct host *host, const PoolSpec *spec, Covey__V1__StoragePoolResources *resources);
 void pool_space__deleted(const char *pool);
+/* Whether the pool that contains this path was almost full at its last measurement. Never blocks. */
+bool pool_space__is_almost_full(const char *path);
 
 /* A loop file is sparse, so the host's disk can fill up before the pool does. */
 struct loop_shortage {

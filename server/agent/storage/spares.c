@@ -9,10 +9,7 @@
 #include <string.h>
 #include <sys/statvfs.h>
 
-enum {
-    KEEP_MS = 2 * 60 * 60 * 1000, /* longer than the interval of an hourly schedule */
-    POOL_PERCENT_MAX = 80,
-};
+enum { KEEP_MS = 2 * 60 * 60 * 1000 }; /* longer than the interval of an hourly schedule */
 
 enum spare_phase { SPARE_NOTED, SPARE_EXPECTED, SPARE_READY };
 
@@ -117,7 +114,7 @@ static bool is_useful(const char *path, const char *successor)
     AUTO(free_memory) char *parent = xasprintf("%.*s", (int)(strrchr(path, '/') - path), path);
     struct statvfs fs;
     return access(successor, F_OK) == 0 && statvfs(parent, &fs) == 0 &&
-           pool_fill_percent(fs.f_blocks - fs.f_bavail, fs.f_blocks) < POOL_PERCENT_MAX;
+           !pool_fill_is_almost_full(fs.f_blocks - fs.f_bavail, fs.f_blocks);
 }
 
 bool spares__is_expected(struct host *host, const char *path)

@@ -3,7 +3,7 @@
  * volume is a correct start for a clone, so this affects only speed and wear.
  *
  * A spare has the name of an unfinished volume, which the next start removes. It keeps the data that the last update
- * has replaced, and is dropped with its successor, after two hours, or when its pool is getting full. Any thread. */
+ * has replaced, and is dropped with its successor, after two hours, or when its pool is almost full. Any thread. */
 #ifndef COVEY_SERVER_AGENT_STORAGE_SPARES_H
 #define COVEY_SERVER_AGENT_STORAGE_SPARES_H
 

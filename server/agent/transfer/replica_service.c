@@ -5,15 +5,19 @@
 #include "disk_users.h"
 #include "replica_changes.h"
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/drivers/xfs_reserve.h"
 #include "server/agent/storage/emptiness.h"
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/held_volumes.h"
 #include "server/agent/storage/quiesce.h"
+#include "server/agent/storage/removal.h"
+#include "server/agent/storage/tree_size.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_scan.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/system/host_context.h"
 #include "server/model/storage/volume_disks.h"
+#include "server/model/storage/xfs_pools.h"
 #include "volume_copies.h"
 #include <dirent.h>
 #include <stdcountof.h>
@@ -28,6 +32,7 @@ enum {
     HOLD_MS_MIN = 5 * 60 * 1000,
     HOLD_BYTES_PER_MS = 2000,
     HOLD_POLL_MS = 20,
+    MEASURE_STEP_MS = 500, /* between checks for a cancellation */
 };
 
 /* ---- HoldVolumes ---- */
@@ -163,6 +168,47 @@ static int hold_volumes(struct rpc_call *call, const SnapshotRequest *request,
     return status;
 }
 
+/* ---- updates that free space ---- */
+
+static int measure_volume(struct rpc_call *call, const VolumeSpec *request, Covey__Internal__V1__VolumeUsage **response,
+                          struct error *err, void *ud)
+{
+    AUTO(volume__close) struct opened_volume volume;
+    if (volume__open_existing(ud, request, VOLUME_FILES, &volume, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__volume_usage__init(*response);
+    (*response)->used = -1;
+    struct tree_size *tree = tree_size__create(arena_printf(rpc_arena(call), "%s/rootfs", volume.path));
+    while (!rpc_call_cancelled(call) && !tree_size__step(tree, MEASURE_STEP_MS, &(*response)->used)) {
+    }
+    tree_size__destroy(tree);
+    return STATUS_OK;
+}
+
+static int lend_reserve(struct rpc_call *call, const PoolSpec *request, Covey__V1__Empty **response, struct error *err,
+                        void *ud)
+{
+    const struct host *host = ud;
+    const Covey__V1__Empty begun = COVEY__V1__EMPTY__INIT;
+    struct pool pool;
+    struct xfs_loan loan;
+    int status = pool__open(ud, request, &pool, err);
+    if (status == STATUS_OK && pool_is_xfs(request)) {
+        removal__await_space(&pool); /* the failed attempt */
+    }
+    if (status == STATUS_OK && pool_is_xfs(request) && xfs_reserve__lend(pool.folder, &loan)) {
+        status = rpc_send(call, &begun.base, err);
+        while (status == STATUS_OK && !rpc_call_cancelled(call) && !host->stopping) {
+            usleep(HOLD_POLL_MS * 1000);
+        }
+        xfs_reserve__recall(&loan);
+    }
+    pool__close(&pool);
+    return status;
+}
+
 /* ---- the other methods ---- */
 
 static bool is_empty_directory(const char *path)
@@ -240,6 +286,8 @@ void replica_service__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Internal_ReplicaAgent, HoldVolumes, hold_volumes),
+        RPC_METHOD(Internal_ReplicaAgent, MeasureVolume, measure_volume),
+        RPC_METHOD(Internal_ReplicaAgent, LendReserve, lend_reserve),
         RPC_METHOD(Internal_ReplicaAgent, MergeVolume, merge_volume),
         RPC_METHOD(Internal_ReplicaAgent, CheckSnapshotUnchanged, check_snapshot_unchanged),
         RPC_METHOD(Internal_ReplicaAgent, DetectChanges, replica_changes__detect),

@@ -1,12 +1,22 @@
 /* See stream_cache.h. The list has the newest stream first. */
 #include "stream_cache.h"
 
+#include "server/agent/storage/pool_space.h"
 #include "server/agent/storage/volumes.h"
 #include "transfers_state.h"
 #include <stdlib.h>
 #include <string.h>
 
-enum { CACHE_MS = 5 * 60 * 1000, PASS_CACHE_MS = 60 * 60 * 1000 };
+enum {
+    CACHE_MS = 5 * 60 * 1000,
+    PASS_CACHE_MS = 60 * 60 * 1000,
+    FULL_POOL_DIVISOR = 5, /* of those times; a running move still finds its streams */
+};
+
+static int64_t lifetime_ms(const struct cached_stream *stream)
+{
+    return stream->pass ? PASS_CACHE_MS : CACHE_MS;
+}
 
 void stream_cache__add(struct host *host, struct cached_stream stream)
 {
@@ -15,7 +25,7 @@ void stream_cache__add(struct host *host, struct cached_stream stream)
     one->name = xstrdup(stream.name);
     one->path = xstrdup(stream.path);
     one->volume = xstrdup(stream.volume);
-    one->expires_ms = time_mono_ms() + (stream.pass ? PASS_CACHE_MS : CACHE_MS);
+    one->expires_ms = time_mono_ms() + lifetime_ms(one);
     transfers__lock(host);
     one->next = host->transfers->kept;
     host->transfers->kept = one;
@@ -84,12 +94,18 @@ void stream_cache__release(struct host *host, struct cached_stream *stream)
     transfers__unlock(host);
 }
 
+static bool has_expired(const struct cached_stream *one)
+{
+    const int64_t early_ms =
+        pool_space__is_almost_full(one->path) ? lifetime_ms(one) - lifetime_ms(one) / FULL_POOL_DIVISOR : 0;
+    return time_mono_ms() + early_ms >= one->expires_ms || volumes__was_removed(one->volume);
+}
+
 static struct cached_stream *take_expired(struct host *host)
 {
     transfers__lock(host);
     struct cached_stream **at = &host->transfers->kept;
-    while (*at != NULL &&
-           ((*at)->users > 0 || (time_mono_ms() < (*at)->expires_ms && !volumes__was_removed((*at)->volume)))) {
+    while (*at != NULL && ((*at)->users > 0 || !has_expired(*at))) {
         at = &(*at)->next;
     }
     struct cached_stream *old = *at;

@@ -91,19 +91,28 @@ static struct owner add_up(Covey__V1__PoolUser *const *users, size_t count)
     return owner;
 }
 
-/* Reorders the users. */
+/* No user has to free these (docs/design/space.md). */
+static bool is_hidden(const Covey__V1__PoolUser *user)
+{
+    return str_eq(user->type, "replica-base") || str_eq(user->type, "backup-base");
+}
+
 static size_t list_owners(const Covey__V1__MemberPoolUsage *usage, struct owner **out, struct arena *arena)
 {
-    size_t count = 0;
+    size_t count = 0, user_count = 0;
+    Covey__V1__PoolUser **users = (Covey__V1__PoolUser **)arena_alloc(arena, (usage->n_users + 1) * sizeof(void *));
     *out = arena_alloc(arena, (usage->n_users + 1) * sizeof **out);
-    if (usage->n_users > 1) {
-        qsort(usage->users, usage->n_users, sizeof(void *), by_owner);
+    for (size_t i = 0; i < usage->n_users; i++) {
+        if (!is_hidden(usage->users[i])) {
+            users[user_count++] = usage->users[i];
+        }
     }
-    for (size_t first = 0, end = 0; first < usage->n_users; first = end) {
-        while (end < usage->n_users && compare_owners(usage->users[first], usage->users[end]) == 0) {
+    qsort((void *)users, user_count, sizeof(void *), by_owner);
+    for (size_t first = 0, end = 0; first < user_count; first = end) {
+        while (end < user_count && compare_owners(users[first], users[end]) == 0) {
             end++;
         }
-        (*out)[count++] = add_up(usage->users + first, end - first);
+        (*out)[count++] = add_up(users + first, end - first);
     }
     qsort(*out, count, sizeof **out, largest_first);
     return count;
@@ -292,6 +301,15 @@ struct shortage {
     char *cause, *fix; /* the results, or NULL */
 };
 
+static bool has_hidden_copies(const Covey__V1__MemberPoolUsage *usage)
+{
+    bool found = false;
+    for (size_t i = 0; i < usage->n_users; i++) {
+        found = found || is_hidden(usage->users[i]);
+    }
+    return found;
+}
+
 static void explain(void *ud, size_t index, struct arena *arena)
 {
     struct shortage *shortage = (struct shortage *)ud + index;
@@ -305,8 +323,17 @@ static void explain(void *ud, size_t index, struct arena *arena)
     const size_t count = list_owners(usage->members[0], &owners, arena);
     shortage->cause =
         xasprintf("%s%s", shortage->condition->cause, describe_users(pool, usage->members[0], owners, count, arena));
+    struct remedy remedy = {"", ""};
     if (count > 0 && owners[0].bytes > 0) {
-        const struct remedy remedy = choose_remedy(shortage->survey, pool, &owners[0], arena);
+        remedy = choose_remedy(shortage->survey, pool, &owners[0], arena);
+    }
+    if (shortage->condition->kind == WARNING_POOL_FULL && has_hidden_copies(usage->members[0])) {
+        remedy.harmless = arena_printf(arena,
+                                       "%sDeleted files stay in covey's hidden copies for about two minutes, so wait "
+                                       "for their space before you delete more. ",
+                                       remedy.harmless);
+    }
+    if (!str_empty(remedy.harmless) || !str_empty(remedy.destructive)) {
         shortage->fix = xstrdup(extend_fix(pool, shortage->condition, remedy, arena));
     }
 }

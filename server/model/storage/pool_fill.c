@@ -12,6 +12,11 @@ unsigned pool_fill_percent(uint64_t used_bytes, uint64_t total_bytes)
     return total_bytes > 0 ? (unsigned)((long double)MIN(used_bytes, total_bytes) * PERCENT / total_bytes) : 0;
 }
 
+bool pool_fill_is_almost_full(uint64_t used_bytes, uint64_t total_bytes)
+{
+    return pool_fill_percent(used_bytes, total_bytes) >= POOL_FULL_PERCENT;
+}
+
 int64_t pool_fill_space_for_copy(uint64_t used_bytes, uint64_t total_bytes)
 {
     return MAX((int64_t)(total_bytes - MIN(used_bytes, total_bytes)) - POOL_SPARE_BYTES, 0);

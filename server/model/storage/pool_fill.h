@@ -17,6 +17,9 @@ enum {
  * the space that the file system keeps for root. */
 unsigned pool_fill_percent(uint64_t used_bytes, uint64_t total_bytes);
 
+/* Whether covey's hidden copies must give way (docs/design/space.md). */
+bool pool_fill_is_almost_full(uint64_t used_bytes, uint64_t total_bytes);
+
 /* The size of the largest copy that the pool can still take. */
 int64_t pool_fill_space_for_copy(uint64_t used_bytes, uint64_t total_bytes);
 

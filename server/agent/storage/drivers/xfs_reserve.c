@@ -10,7 +10,10 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
+#include <sys/param.h>
+#include <sys/stat.h>
 #include <sys/statfs.h>
+#include <unistd.h>
 
 /* The kernel's headers do not export this interface. */
 struct reserve {
@@ -20,7 +23,16 @@ struct reserve {
 #define GET_RESERVE _IOR('X', 115, struct reserve)
 #define LOCK_NAME "the reserves of XFS"
 
-enum { STEP_BLOCKS = 256, BLOCKS_KEPT = 1024 };
+enum {
+    STEP_BLOCKS = 256,
+    BLOCKS_KEPT = 1024,
+    KERNEL_DIVISOR = 20, /* the kernel's own reserve is this part of the file system, */
+    KERNEL_BLOCKS_MAX = 8192,
+    RESERVE_DIVISOR = 100, /* and that of a large pool this part */
+    RESERVE_BYTES_MAX = 1 << 30,
+};
+
+static struct xfs_loan *loans; /* protected by LOCK_NAME */
 
 /* An instance that keeps writing may take the blocks of a step first. */
 static int rename_with_reserve(int directory, const char *from, const char *to)
@@ -56,4 +68,88 @@ int xfs_reserve__rename(const char *from, const char *to)
     const int result = rename_with_reserve(fd, from, to);
     path_lock__release(&lock);
     return result;
+}
+
+/* ---- loans ---- */
+
+/* Half of the largest reserve holds the inodes and directories of a clone with half a million files. */
+static uint64_t full_blocks(int directory)
+{
+    struct statfs fs;
+    if (fstatfs(directory, &fs) < 0 || fs.f_type != XFS_SUPER_MAGIC) {
+        return 0;
+    }
+    return MAX(MIN(fs.f_blocks / KERNEL_DIVISOR, (uint64_t)KERNEL_BLOCKS_MAX),
+               MIN(fs.f_blocks / RESERVE_DIVISOR, RESERVE_BYTES_MAX / (uint64_t)fs.f_bsize));
+}
+
+static bool is_lent(int directory)
+{
+    struct stat info;
+    const struct xfs_loan *loan = fstat(directory, &info) == 0 ? loans : NULL;
+    while (loan != NULL && loan->device != info.st_dev) {
+        loan = loan->next;
+    }
+    return loan != NULL;
+}
+
+static void refill(int directory)
+{
+    struct reserve now = {0};
+    const uint64_t blocks = full_blocks(directory);
+    if (!is_lent(directory) && ioctl(directory, GET_RESERVE, &now) == 0 && now.blocks < blocks &&
+        ioctl(directory, SET_RESERVE, &(struct reserve){.blocks = blocks}) < 0 && errno != ENOSPC) {
+        log_warn("pool.reserve", "errno=%d", errno);
+    }
+}
+
+void xfs_reserve__fill(const char *pool)
+{
+    AUTO(close_descriptor) const int directory = open(pool, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct path_lock lock;
+    path_lock__take(&lock, LOCK_NAME);
+    refill(directory);
+    path_lock__release(&lock);
+}
+
+static bool lower_by_half(int directory)
+{
+    struct reserve now = {0};
+    const uint64_t kept = full_blocks(directory) / 2;
+    return kept >= BLOCKS_KEPT && ioctl(directory, GET_RESERVE, &now) == 0 && now.available > kept &&
+           ioctl(directory, SET_RESERVE, &(struct reserve){.blocks = kept}) == 0;
+}
+
+bool xfs_reserve__lend(const char *pool, struct xfs_loan *loan)
+{
+    struct stat info;
+    struct path_lock lock;
+    const int directory = open(pool, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (directory < 0) {
+        return false;
+    }
+    path_lock__take(&lock, LOCK_NAME);
+    const bool lends = fstat(directory, &info) == 0 && (is_lent(directory) || lower_by_half(directory));
+    if (lends) {
+        *loan = (struct xfs_loan){.next = loans, .directory = directory, .device = info.st_dev};
+        loans = loan;
+    } else {
+        close(directory);
+    }
+    path_lock__release(&lock);
+    return lends;
+}
+
+void xfs_reserve__recall(struct xfs_loan *loan)
+{
+    struct path_lock lock;
+    path_lock__take(&lock, LOCK_NAME);
+    struct xfs_loan **at = &loans;
+    while (*at != loan) {
+        at = &(*at)->next;
+    }
+    *at = loan->next;
+    refill(loan->directory);
+    path_lock__release(&lock);
+    close(loan->directory);
 }
