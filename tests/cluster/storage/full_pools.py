@@ -1,0 +1,108 @@
+"""Deleting files frees space in a full pool, although covey keeps hidden copies of them."""
+import os
+import pathlib
+import subprocess
+
+from harness import Cluster, Member, main, needs_covey, test, wait_until
+from moving import create_pool
+from replicated import SECONDS, create, fails, replicas, settle, shell, start_cluster, wait_for_updates
+
+MIB = 1 << 20
+
+
+def pool_of(member: Member) -> pathlib.Path:
+    return pathlib.Path(member.dir, "storage-pools", "fast")
+
+
+def free_mib(member: Member) -> float:
+    subprocess.run(["sync", "-f", pool_of(member)], check=True)
+    figures = os.statvfs(pool_of(member))
+    return figures.f_bavail * figures.f_frsize / MIB
+
+
+def fill_pool(member: Member) -> None:
+    wait_until(lambda: not list(pool_of(member).glob("*/.tmp-gone*")), SECONDS, "the removal of volumes")
+    script = "for size in 1M 4k; do dd if=/dev/zero of=filler$size bs=$size oflag=append conv=notrunc,fsync; done"
+    for _ in range(3):
+        subprocess.run(["sh", "-c", script], cwd=pool_of(member), check=False, capture_output=True)
+
+
+def start_with_log(kind: str, count: int) -> Cluster:
+    """The instance `db` on the first member has a file of 60 MiB, and so do its replicas."""
+    needs_covey("LXD has no replicas")
+    cluster = start_cluster({})
+    create_pool(cluster, "fast", kind, "400MiB")
+    if count == 1:
+        cluster[1].covey("cluster", "set", cluster[3].name, "scheduler.instance=manual")
+    create(cluster[1], "db", "--storage", "fast", count=0)
+    cluster[1].covey("start", "db")
+    shell(cluster[1], "db", f"head -c {60 * MIB} /dev/urandom >/log; sync")
+    cluster[1].covey("config", "set", "db", f"replica.members={count}")
+    settle(cluster[1])
+    wait_for_updates(cluster[1])
+    assert len(replicas(cluster[1], "db")) == count
+    return cluster
+
+
+def await_space(member: Member, mib: int = 40) -> None:
+    wait_until(lambda: free_mib(member) > mib, 2 * SECONDS, f"free space on {member.name}")
+
+
+def check_base_gives_way(kind: str) -> None:
+    """No update is due, so nothing else would replace the base."""
+    home = start_with_log(kind, 1)[1]
+    home.covey("config", "set", "db", "replica.schedule=@never")
+    fill_pool(home)
+    shell(home, "db", "rm /log")
+    home.covey("stop", "--force", "db")
+    assert "instance db (6" not in " ".join(home.covey("doctor", "--details", check=False).stdout.split())
+    before = replicas(home, "db")
+    await_space(home)
+    assert list(replicas(home, "db")) == list(before)
+    home.covey("replica", "update", "db")
+    assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+@test(400, cost="long")
+def replica_base_gives_way_on_xfs() -> None:
+    check_base_gives_way("xfs")
+
+
+@test(400, cost="long")
+def replica_base_gives_way_on_btrfs() -> None:
+    check_base_gives_way("btrfs")
+
+
+@test(400, cost="long")
+def only_replica_shrinks_in_full_pool() -> None:
+    home, other, _ = start_with_log("xfs", 1)
+    fill_pool(other)
+    shell(home, "db", f"head -c {3 * MIB} /dev/urandom >/new")
+    fails(home, f"the replica on {other.name}", "replica", "update", "db")  # growth gets nothing of the reserve
+
+    shell(home, "db", f"rm /log; head -c {30 * MIB} /dev/urandom >/large")  # this exceeds the reserve
+    kept = replicas(home, "db")[other.name]["taken_at"]
+    fails(home, f"the replica on {other.name}", "replica", "update", "db")
+    assert replicas(home, "db")[other.name]["taken_at"] == kept
+
+    shell(home, "db", "rm /large")
+    home.covey("replica", "update", "db")
+    await_space(other)
+    assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+@test(400, cost="long")
+def superseded_replica_gives_way_to_smaller_one() -> None:
+    home, other, _ = start_with_log("xfs", 2)
+    fill_pool(other)
+    shell(home, "db", f"rm /log; head -c {20 * MIB} /dev/urandom >/large")
+    for _ in range(2):  # the other replica may get its update only after the first failure
+        home.covey("replica", "update", "db", check=False)
+    await_space(other, 25)
+    home.covey("doctor", check=False)  # it measures the pools
+    wait_until(lambda: len(replicas(home, "db")) == 2, 2 * SECONDS, "the new replica")
+    wait_for_updates(home)
+    assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+main()
