@@ -1,5 +1,6 @@
 /* Binds covey.v1.Replicas and its internal counterpart, and lists the replicas of an instance. */
 #include "failover.h"
+#include "full_pools.h"
 
 #include "give_up.h"
 #include "removal_check.h"
@@ -133,6 +134,7 @@ static void bind(struct daemon *daemon)
     lost_members_bind();
     stale_runs_register();
     reclaim_register();
+    full_pools_register();
     replicas_sweep_register();
     rpc_bind("covey.v1.Replicas", bindings, countof(bindings), NULL);
     rpc_bind("covey.internal.v1.Replicas", between_members, countof(between_members), NULL);
