@@ -19,7 +19,7 @@
 typedef Covey__Internal__V1__VolumeShortage Shortage;
 
 enum {
-    PROBE_MS = 8000, /* a pool that takes longer counts as hung */
+    PROBE_MS = 8000,          /* a pool that takes longer counts as hung */
     ALMOST_FULL_DIVISOR = 20, /* 5% of the volume are available */
     FULL_BYTES = 1 << 20,     /* file systems refuse writes somewhat before their last block */
 };

@@ -243,8 +243,7 @@ static int report_fault(struct sql *sql, const struct member_disks *member, cons
 
 /* ---- lost data ---- */
 
-static const char *advise_recovery(const struct risks *risks,
-                                   const struct damage_owners *owners, struct arena *arena)
+static const char *advise_recovery(const struct risks *risks, const struct damage_owners *owners, struct arena *arena)
 {
     if (!str_empty(owners->cause) && !owners->has_originals) {
         return arena_printf(arena, " " CONDITION_LAST_RESORT "%s", owners->deletions + 1);

@@ -149,8 +149,8 @@ static int add_suspect(struct sql *sql, struct round *round, uint64_t member_id,
     }
     struct suspect_member *member = &round->members[round->member_count - 1];
     member->instances = arena_grow(arena, member->instances, member->count, sizeof id);
-    member->specs = (Covey__Internal__V1__InstanceSpec **)arena_grow(arena, (void *)member->specs, member->count,
-                                                                     sizeof(void *));
+    member->specs =
+        (Covey__Internal__V1__InstanceSpec **)arena_grow(arena, (void *)member->specs, member->count, sizeof(void *));
     member->instances[member->count] = id;
     member->specs[member->count++] = spec;
     round->instance_count++;

@@ -56,8 +56,7 @@ static const char *predict(const struct instance *instance, const struct replica
         return arena_printf(arena, "fails over only with %s, because it is stopped with unsent changes", promotion);
     }
     if (since_ns == 0) {
-        return arena_printf(arena, "fails over once it has been unable to use the pool for %" PRId64 " s",
-                            threshold_s);
+        return arena_printf(arena, "fails over once it has been unable to use the pool for %" PRId64 " s", threshold_s);
     }
     time_text_utc(since_ns / NS_PER_S + threshold_s, time);
     return arena_printf(arena, "fails over at %s, unless the pool works again by then", time);
@@ -79,11 +78,13 @@ static int add_instance(struct sql *sql, struct report *report, int64_t id, stru
     if (replicas_assess(sql, instance, &report->online, NULL, scratch, &assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *promotion = arena_printf(scratch, "\"covey replica promote %s%s\"", advice_word(instance->name, scratch),
-                                         project_option(instance->project, scratch));
-    report->replicas = arena_printf(arena, "%s Instance %s has %s on %s, and %s.", report->replicas, instance->name,
-                                    assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
-                                    predict(instance, &assessment, promotion, scratch));
+    const char *promotion =
+        arena_printf(scratch, "\"covey replica promote %s%s\"", advice_word(instance->name, scratch),
+                     project_option(instance->project, scratch));
+    report->replicas =
+        arena_printf(arena, "%s Instance %s has %s on %s, and %s.", report->replicas, instance->name,
+                     assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
+                     predict(instance, &assessment, promotion, scratch));
     report->promotions = arena_printf(arena, "%s%s%s", report->promotions, report->count > 1 ? ", " : "", promotion);
     return STATUS_OK;
 }
@@ -109,17 +110,19 @@ int data_loss_advise(struct sql *sql, struct condition *condition, struct arena 
         return status;
     }
     if (report.count > NAMED_MAX) {
-        report.replicas = arena_printf(arena, "%s Further instances with replicas: %zu; \"covey replica list\" has all.",
-                                       report.replicas, report.count - NAMED_MAX);
+        report.replicas =
+            arena_printf(arena, "%s Further instances with replicas: %zu; \"covey replica list\" has all.",
+                         report.replicas, report.count - NAMED_MAX);
     }
     const size_t length = strlen(condition->cause);
     const bool has_period = length > 0 && condition->cause[length - 1] == '.';
     condition->cause = arena_printf(arena, "%s%s%s", condition->cause, has_period ? "" : ".", report.replicas);
-    condition->fix = arena_printf(arena,
-                                  "If you can, bring the pool back, because it has the newest data: attach and mount "
-                                  "its disk, or remove the cause that the description or \"dmesg\" gives. "
-                                  CONDITION_LAST_RESORT "To continue from the replicas now, run %s. The writes since "
-                                  "their last update stay on that disk.",
-                                  report.promotions);
+    condition->fix =
+        arena_printf(arena,
+                     "If you can, bring the pool back, because it has the newest data: attach and mount "
+                     "its disk, or remove the cause that the description or \"dmesg\" gives. " CONDITION_LAST_RESORT
+                     "To continue from the replicas now, run %s. The writes since "
+                     "their last update stay on that disk.",
+                     report.promotions);
     return STATUS_OK;
 }

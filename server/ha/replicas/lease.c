@@ -75,7 +75,8 @@ static int count_bars(struct sql *sql, int64_t member, int64_t *count, struct er
 {
     return sql_get_int(sql, count, err,
                        "SELECT count(*) FROM operations WHERE status < ?4 AND ((type IN (?2, ?5) AND node_id = ?1"
-                       " AND metadata <> '" SOURCE_ONLINE_METADATA "') OR (type = ?3 AND metadata = " FENCING_METADATA "))",
+                       " AND metadata <> '" SOURCE_ONLINE_METADATA "') OR (type = ?3 AND metadata = " FENCING_METADATA
+                       "))",
                        "iiiii", member, (int64_t)KIND_TAKEOVER, (int64_t)KIND_MIGRATE, (int64_t)OP_SUCCESS,
                        (int64_t)KIND_PROMOTE_REPLICA);
 }

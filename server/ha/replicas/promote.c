@@ -28,8 +28,11 @@ static int promote_run(struct op *op, struct error *err)
          (request->uses_shared_pool && shared_fence(op_member(op), false, op_arena(op), err) != STATUS_OK))) {
         return (int)err->code;
     }
-    const struct failover_switch wanted = {
-        .instance = request->instance, .from = op_member(op), .is_online = request->is_online, .target = request->target, .as_is = request->as_is};
+    const struct failover_switch wanted = {.instance = request->instance,
+                                           .from = op_member(op),
+                                           .is_online = request->is_online,
+                                           .target = request->target,
+                                           .as_is = request->as_is};
     return failover_promote(op, &wanted, err);
 }
 

@@ -161,7 +161,7 @@ def pool_that_fails_under_running_instances_causes_a_failover() -> None:
 def dead_pool_without_healing_is_left_by_its_advice() -> None:
     cluster, leader, home = start({})
     create_disk_pool(cluster)
-    launch(home, "db", "--storage", "data")
+    launch(home, "db", "--storage", "data", "--volume", "data/files:/files")
     reboot_without_disk(cluster, home)
     problem = pool_problem(leader, "cluster.healing_threshold is not set")
     assert "covey replica promote db" in leader.covey("doctor", check=False).stdout
@@ -176,6 +176,7 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     home.start()
     cluster.wait_online(SECONDS)
     leader.covey("delete", "db-lost")
+    leader.covey("storage", "volume", "delete", "data", "files-lost")
     assert list(locations(leader)) == ["db"]
     plug_in(home)
     wait_until(lambda: all(name[0] == "." for name in os.listdir(f"{disk_of(home)}/containers")), SECONDS,

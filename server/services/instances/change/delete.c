@@ -99,8 +99,8 @@ int instance_remove(const struct instance *instance, const Covey__Internal__V1__
 
 struct deferral {
     struct steps steps;
-    const char *volume; /* NULL if the instance has no root */
-    bool is_in_doubt;   /* another leadership has begun the creation */
+    const char *volume;    /* NULL if the instance has no root */
+    bool is_in_doubt;      /* another leadership has begun the creation */
     const char *operation; /* of a deletion that has marked the row, or "" */
 };
 
@@ -121,9 +121,10 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
     struct deferral *in = ud;
     const struct instance *instance = in->steps.instance;
     int64_t marked = 0;
-    if (sql_get_int(sql, &marked, err,
-                    "SELECT count(*) FROM instances WHERE id = ?1 AND operation IN ('', ?2) AND phase = " SQL_PHASE_DELETING,
-                    "is", instance->id, in->operation) != STATUS_OK) {
+    if (sql_get_int(
+            sql, &marked, err,
+            "SELECT count(*) FROM instances WHERE id = ?1 AND operation IN ('', ?2) AND phase = " SQL_PHASE_DELETING,
+            "is", instance->id, in->operation) != STATUS_OK) {
         return (int)err->code;
     }
     if (marked == 0) {
@@ -147,7 +148,8 @@ static int write_deferred(struct sql *sql, void *ud, struct buf *result, struct 
 static int remove_later(const struct instance *instance, const Covey__Internal__V1__InstanceSpec *spec,
                         bool is_in_doubt, struct op *op, struct error *err)
 {
-    struct deferral in = {{instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt, op != NULL ? op_uuid(op) : ""};
+    struct deferral in = {
+        {instance}, spec->pool != NULL ? spec->volume : NULL, is_in_doubt, op != NULL ? op_uuid(op) : ""};
     if (instance_step(op, "defer", write_deferred, &in, instance->id, err) != STATUS_OK) {
         return (int)err->code;
     }
