@@ -1,6 +1,7 @@
 /* Commands on one container by liblxc: start, stop, halt, freeze, unfreeze, list, settle. liblxc forks its monitor from here; the monitor is a session
  * of its own with /dev/null as its standard descriptors, so it neither dies with the daemon nor keeps the daemon's pipes open. */
 #include "commands.h"
+#include "freezer.h"
 #include "container.h"
 #include "monitor.h"
 #include "mounts.h"
@@ -180,7 +181,7 @@ static int freezer(const json_t *in, bool freeze, struct error *err)
     int rc = STATUS_OK;
     if (!c->is_running(c))
         rc = error_set(err, STATUS_FAILED_PRECONDITION, "The container isn't running");
-    else if (!(freeze ? c->freeze(c) : c->unfreeze(c)))
+    else if (!(freeze ? freezer_freeze(c) : c->unfreeze(c)))
         rc = error_set(err, STATUS_INTERNAL, "Failed to %s the container", freeze ? "freeze" : "unfreeze");
     lxc_container_put(c);
     return rc;
