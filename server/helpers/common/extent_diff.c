@@ -23,7 +23,8 @@ enum {
 struct batch {
     struct fiemap *map;
     uint64_t end;
-    size_t next; /* the first extent that has not been passed */
+    size_t next;    /* the first extent that has not been passed */
+    uint32_t flags; /* of the request */
 };
 
 /* The bytes from an offset to `end`. */
@@ -35,6 +36,7 @@ struct stretch {
 struct comparison {
     int before, after;
     uint64_t unit, size; /* `size` is that of `after` */
+    bool is_exact;
     struct batch old, new, old_again;
     struct extent_diff *diff;
 };
@@ -83,17 +85,19 @@ static bool has_stayed(int fd, const struct stat *was)
 
 /* ---- maps ---- */
 
+/* The flush gives blocks to data that is only in the page cache. Most files have few extents, so clearing the map
+ * would take longer than reading it. */
 static struct batch batch_create(void)
 {
-    return (struct batch){.map = xcalloc(1, sizeof(struct fiemap) + BATCH_EXTENTS * sizeof(struct fiemap_extent))};
+    return (struct batch){.map = xmalloc(sizeof(struct fiemap) + BATCH_EXTENTS * sizeof(struct fiemap_extent)),
+                          .flags = FIEMAP_FLAG_SYNC};
 }
 
-/* The flush gives blocks to data that is only in the page cache. */
 static bool batch_read(struct batch *batch, int fd, uint64_t from, uint64_t to)
 {
     struct fiemap *map = batch->map;
     *map = (struct fiemap){
-        .fm_start = from, .fm_length = to - from, .fm_flags = FIEMAP_FLAG_SYNC, .fm_extent_count = BATCH_EXTENTS};
+        .fm_start = from, .fm_length = to - from, .fm_flags = batch->flags, .fm_extent_count = BATCH_EXTENTS};
     if (ioctl(fd, FS_IOC_FIEMAP, map) < 0) {
         return false;
     }
@@ -180,16 +184,20 @@ static void compare_batches(struct comparison *comparison, uint64_t at, uint64_t
 }
 
 /* A balance or a defragmentation moves data without a write, and frees its blocks. The second look at `before` proves
- * that it still had its blocks when `after` was mapped. */
+ * that it still had its blocks when `after` was mapped. A guess needs no proof, and flushes the file only once: its
+ * writers would otherwise have their pages written again for each batch. */
 static bool compare_maps(struct comparison *comparison, uint64_t common_bytes)
 {
     for (uint64_t at = 0; at < common_bytes;) {
         if (!batch_read(&comparison->old, comparison->before, at, common_bytes) ||
             !batch_read(&comparison->new, comparison->after, at, comparison->old.end) ||
-            !batch_read(&comparison->old_again, comparison->before, at, common_bytes)) {
+            (comparison->is_exact && !batch_read(&comparison->old_again, comparison->before, at, common_bytes))) {
             return false;
         }
-        if (batches_are_equal(&comparison->old, &comparison->old_again)) {
+        if (!comparison->is_exact) {
+            comparison->new.flags = 0;
+        }
+        if (!comparison->is_exact || batches_are_equal(&comparison->old, &comparison->old_again)) {
             compare_batches(comparison, at, comparison->new.end);
         } else {
             add_range(comparison, at, comparison->new.end);
@@ -214,6 +222,7 @@ static bool compare_files(int before, int after, uint64_t unit, bool is_exact, s
                                     .after = after,
                                     .unit = unit,
                                     .size = (uint64_t)st[1].st_size,
+                                    .is_exact = is_exact,
                                     .old = batch_create(),
                                     .new = batch_create(),
                                     .old_again = batch_create(),
