@@ -213,7 +213,7 @@ class Member:
 
     def environment(self):
         env = dict(os.environ, COVEY_TEST_ID=self.test.id, COVEY_DIR=self.dir, LXD_DIR=self.dir,
-                   COVEY_CONF=os.path.join(self.test.dir, "covey-conf"))
+                   COVEY_CONF=os.path.join(self.test.dir, "covey-conf"), COVEY_TEST_LOG_TRANSFERS="1")
         env["ASAN_OPTIONS"] = env.get("ASAN_OPTIONS", "detect_leaks=0:abort_on_error=0")
         env["UBSAN_OPTIONS"] = env.get("UBSAN_OPTIONS", "print_stacktrace=1")
         if peer_is_lxd():  # it asks for lists on the internet at start: keep it on this machine

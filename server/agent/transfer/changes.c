@@ -9,6 +9,7 @@
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
+#include "transfer_log.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -200,7 +201,7 @@ static int forward_changes(const struct change_source *source, int pipe, struct 
 {
     int64_t bytes = source->manifest >= 0 ? lseek(source->manifest, 0, SEEK_END) : 0;
     const int status = changes__send_data(source->call, pipe, &bytes, err);
-    log_info("changes.sent", "bytes=%" PRId64, bytes);
+    log_transfer("changes.sent", "bytes=%" PRId64, bytes);
     return status;
 }
 

@@ -4,6 +4,7 @@
 #include "changes.h"
 #include "server/agent/system/limits.h"
 #include "server/agent/system/worker.h"
+#include "transfer_log.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -117,7 +118,7 @@ static int send_copy(const struct pool *pool, const char *still, const char *bef
     if (status == STATUS_OK && end.err.code != STATUS_OK) {
         *err = end.err;
     }
-    log_info("stream.sent", "bytes=%lld difference=%d", (long long)bytes, before != NULL);
+    log_transfer("stream.sent", "bytes=%lld difference=%d", (long long)bytes, before != NULL);
     return status == STATUS_OK && end.err.code == STATUS_OK ? sync__write(talk, NULL, 0, err) : (int)err->code;
 }
 

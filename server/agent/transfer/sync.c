@@ -11,6 +11,7 @@
 #include "server/agent/storage/volume_scan.h"
 #include "server/agent/system/host_context.h"
 #include "streams.h"
+#include "transfer_log.h"
 #include "volume_copies.h"
 #include <malloc.h>
 #include <stdlib.h>
@@ -198,7 +199,7 @@ int sync__receive(struct host *host, struct rpc_call *stream, const char *folder
     if (is_difference) {
         struct change_target target = {
             .host = host, .folder = folder, .former = former, .scope = COPY_MIRROR, .manifest = -1};
-        log_info("transfer.difference", "base=%s", strrchr(former != NULL ? former : folder, '/') + 1);
+        log_transfer("transfer.difference", "base=%s", strrchr(former != NULL ? former : folder, '/') + 1);
         return changes__fetch(&target, stream, err);
     }
     return changes__mirror(host, folder, is_delta ? former : folder, COPY_MIRROR, stream, err);

@@ -417,6 +417,7 @@ static long long pull(Volume *source, Volume *target, Volume *like, bool keep_ba
     request.keep_base = keep_base;
     stream_bytes = NO_STREAM;
     log_init("test", LOG_LEVEL_INFO);
+    setenv("COVEY_TEST_LOG_TRANSFERS", "1", 1);
     log_hook(note_stream);
     const int status = world_call("PullVolume", &request.base, NULL);
     log_hook(NULL);
