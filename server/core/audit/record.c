@@ -4,6 +4,7 @@
 #include "proto/core/speedup.h"
 #include "proto/core/time_units.h"
 #include "proto/rpc/account.h"
+#include "server/core/base/routine.h"
 #include "server/core/base/view.h"
 #include <inttypes.h>
 #include <stdio.h>
@@ -125,7 +126,8 @@ static void add_caller(struct buf *line, const struct caller *caller)
     if (caller->account != NULL) {
         audit__add_text(line, "identity", caller->account->subject);
         audit__add_text(line, "name", caller->account->label);
-    } else if (str_eq(caller->address, SCHEDULER_ADDRESS) || str_eq(caller->address, DAEMON_ADDRESS)) {
+    } else if (str_eq(caller->address, SCHEDULER_ADDRESS) || str_eq(caller->address, DAEMON_ADDRESS) ||
+               str_eq(caller->address, ROUTINE_ADDRESS)) {
         audit__add_text(line, "identity", caller->address); /* the user name is only that of the daemon's process */
     } else {
         view_certificate_name(caller->username, name, sizeof name);

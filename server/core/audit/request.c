@@ -5,6 +5,7 @@
 #include "covey/v1/operation.pb-c.h"
 #include "identifiers.h"
 #include "proto/rpc/call_observer.h"
+#include "server/core/base/routine.h"
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/model/keys/key_table.h"
@@ -298,6 +299,9 @@ static void report(const struct rpc_call *call, int status, const char *descript
 {
     const struct method *method = rpc_call_method(call);
     const char *name = strrchr(method->path, '.') + 1, *operation = operation_of(response);
+    if (status == STATUS_OK && str_eq(name, ROUTINE_METHOD) && str_eq(rpc_caller(call)->address, ROUTINE_ADDRESS)) {
+        return;
+    }
     char result[FIELD_NAME_BYTES_MAX];
     snprintf(result, sizeof result, "%s",
              status == CALL_OPENED ? "opened"

@@ -28,6 +28,9 @@ static void tell_created(const struct create *in)
 {
     struct arena arena;
     struct op created = *in->op;
+    if (op__is_quiet(&created, OP_PENDING)) {
+        return;
+    }
     created.member = in->spec->member != 0 ? in->spec->member : created.member;
     arena_init(&arena);
     events_operation(op__render_locked(&created, &arena), created.project);

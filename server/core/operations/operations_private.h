@@ -9,6 +9,7 @@
 #include "covey/v1/operation.rpc.h"
 #include "operations.h"
 #include "server/core/base/review.h"
+#include "server/core/base/routine.h"
 
 #include <pthread.h>
 #include <uthash.h>
@@ -121,6 +122,12 @@ extern struct ops ops;
 
 /* table.c */
 static inline bool op_final(const struct op *op) { return op->status >= OP_SUCCESS; }
+/* Whether the operation leaves no record while it has this status; see routine.h. */
+static inline bool op__is_quiet(const struct op *op, enum op_status status)
+{
+    return op->kind != NULL && op->kind->type == KIND_REPLICATE && str_eq(op->requestor.address, ROUTINE_ADDRESS) &&
+           status != OP_FAILURE && status != OP_CANCELLED;
+}
 const char *op_status_name(enum op_status status);
 const struct op_kind *op__kind(int type);
 struct op *op__new(const char *uuid, const struct op_kind *kind, const char *project);

@@ -69,7 +69,7 @@ static int by_creation(const void *a, const void *b)
 
 static bool wanted(const struct op *op, const Covey__V1__ListOperationsRequest *request, const struct caller *caller)
 {
-    return !op->outcome_only && op__visible_locked(op, caller) &&
+    return !op->outcome_only && !op__is_quiet(op, op->status) && op__visible_locked(op, caller) &&
            (request->all_projects || op->project[0] == '\0' || strcmp(op->project, project_or_default(request->project)) == 0);
 }
 

@@ -223,7 +223,7 @@ void op__emit(struct op *op)
     arena_init(&arena);
     pthread_mutex_lock(&ops.emit); /* so that an older state never follows a newer one */
     pthread_mutex_lock(&ops.lock);
-    Covey__V1__Operation *operation = op->stale ? NULL : op__render_locked(op, &arena);
+    Covey__V1__Operation *operation = op->stale || op__is_quiet(op, op->status) ? NULL : op__render_locked(op, &arena);
     pthread_mutex_unlock(&ops.lock);
     if (operation != NULL) {
         events_operation(operation, op->project);

@@ -106,7 +106,7 @@ static void end_settled(void *ud)
     pthread_mutex_lock(&ops.emit); /* nobody is about to tell an older state */
     pthread_mutex_lock(&ops.lock);
     if (!end->op->stale) {
-        end->op->in_history = true;
+        end->op->in_history = !op__is_quiet(end->op, end->status);
         end->waiters = op__end_locked(end->op, end->status, end->err, end->err_code);
     }
     pthread_mutex_unlock(&ops.lock);
@@ -129,11 +129,14 @@ static int write_end(struct sql *sql, void *ud, struct buf *result, struct error
     if (status == STATUS_OK && store_with_end != NULL && end->op->kind != NULL) {
         status = store_with_end(sql, &(struct op_end){end->op, end->op->kind->type, end->status, end->err, end->resources}, err);
     }
-    if (status == STATUS_OK) {
+    const bool is_recorded = !op__is_quiet(end->op, end->status);
+    if (status == STATUS_OK && is_recorded) {
         status = op__history_add(sql, end->shown, err);
     }
-    if (status == STATUS_OK) {
+    if (status == STATUS_OK && is_recorded) {
         events_operation(end->shown, end->op->project);
+    }
+    if (status == STATUS_OK) {
         db_then(end_settled, end);
     }
     return status;
@@ -222,7 +225,7 @@ static bool store_end(struct end *end)
 /* The request that started the operation was recorded before its result was known. */
 static void audit_end(const struct op *op, enum op_status status)
 {
-    if (op->requestor.protocol[0] != '\0' && op->kind != NULL) {
+    if (op->requestor.protocol[0] != '\0' && op->kind != NULL && !op__is_quiet(op, status)) {
         const char *result = status == OP_SUCCESS ? "ok" : status == OP_CANCELLED ? "cancelled" : "failed";
         audit_record(&(struct audit_event){.caller = &op->requestor, .method = "operation", .result = result, .project = op->project,
                                            .detail = op->kind->description, .operation = op->uuid});

@@ -3,6 +3,7 @@
 
 #include "covey/v1/operation.pb-c.h"
 #include "server/core/base/daemon.h"
+#include "server/core/base/routine.h"
 #include <string.h>
 
 const char *self_request_id(const char *key, struct arena *arena)
@@ -29,12 +30,13 @@ static int wait_for_operation(struct rpc_channel *self, const Covey__V1__Operati
 
 int self_request_send(const struct self_request *request, struct arena *arena, struct error *err)
 {
-    static const char *const scheduler[] = {
-        OWN_REQUEST_KEY, "1", "covey-caller-protocol", "unix", "covey-caller-address", SCHEDULER_ADDRESS, NULL};
+    const char *address = request->is_routine ? ROUTINE_ADDRESS : SCHEDULER_ADDRESS;
+    const char *const scheduler[] = {OWN_REQUEST_KEY, "1", "covey-caller-protocol", "unix", "covey-caller-address",
+                                     address,         NULL};
     static const char *const own[] = {OWN_REQUEST_KEY, "1", NULL};
     const struct rpc_options options = {.request_id =
                                             request->key != NULL ? self_request_id(request->key, arena) : NULL,
-                                        .metadata = request->scheduled ? scheduler : own};
+                                        .metadata = request->scheduled || request->is_routine ? scheduler : own};
     ProtobufCMessage *answer = NULL;
     struct rpc_channel *self = member_channel(the_daemon, daemon_id(the_daemon), err);
     if (self == NULL) {

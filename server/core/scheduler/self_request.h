@@ -13,6 +13,7 @@ struct self_request {
      * NULL: a new request ID. */
     const char *key;
     bool scheduled;  /* it comes from SCHEDULER_ADDRESS; results.h says which failures are then conditions */
+    bool is_routine; /* instead of `scheduled`; see routine.h */
     int64_t wait_ms; /* for the end of the operation that the method returns; 0: do not wait */
 };
 
