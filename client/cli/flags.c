@@ -129,6 +129,8 @@ const struct flag flag_table[] = {
     {"protect-replicas", "replicas", 0, "count", "Number of other members that keep a replica (default: up to 2)"},
     {"replica-schedule", "replica-schedule", 0, "schedule",
      "When to update replicas (default: every minute on btrfs, ZFS and XFS, else every 15 minutes)"},
+    {"max-loss", "max-loss", 0, "duration",
+     "Changes that a failover may lose, instead of a schedule: from 5s on btrfs, ZFS and XFS, else from 1min"},
     {"failover-after", "failover-after", 0, "duration",
      "How long a member must be offline before its instances fail over, for the whole cluster (default: 60s)"},
     {"no-backups", "no-backups", 0, NULL, "Set up only failover"},

@@ -4,6 +4,7 @@
 
 #include "proto/core/core.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/keys/spelling.h"
 #include "timezone.h"
 #include <stdcountof.h>
 #include <stdio.h>
@@ -389,5 +390,34 @@ int schedule_check_backups(const char *schedule, struct error *err)
     }
     return schedule_at_start(schedule)
                ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for backups")
+               : STATUS_OK;
+}
+
+#define WITHIN "@within"
+
+int64_t schedule_within_s(const char *schedule)
+{
+    int64_t seconds = 0;
+    return schedule != NULL && str_prefix(schedule, WITHIN " ") &&
+                   spelling_seconds(schedule + strlen(WITHIN " "), SCHEDULE_WITHIN_S_MIN, SCHEDULE_WITHIN_S_MAX,
+                                    &seconds) == 0
+               ? seconds
+               : 0;
+}
+
+int schedule_check_replicas(const char *schedule, struct error *err)
+{
+    if (strstr(schedule, WITHIN) != NULL) {
+        return schedule_within_s(schedule) > 0
+                   ? STATUS_OK
+                   : error_set(err, STATUS_INVALID_ARGUMENT,
+                               "Schedule \"%.100s\": " WITHIN " takes one duration from 5s to 24h, and nothing else",
+                               schedule);
+    }
+    if (schedule_check(schedule, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return schedule_at_start(schedule)
+               ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for replicas")
                : STATUS_OK;
 }

@@ -9,6 +9,11 @@
 int schedule_check(const char *schedule, struct error *err);
 /* The same, without @startup. */
 int schedule_check_backups(const char *schedule, struct error *err);
+/* The same for replicas, which may also have an accepted loss instead, such as "@within 5s". */
+int schedule_check_replicas(const char *schedule, struct error *err);
+enum { SCHEDULE_WITHIN_S_MIN = 5, SCHEDULE_WITHIN_S_MAX = 86400 };
+/* The seconds of such a schedule, which is due in no minute. 0 for any other text. */
+int64_t schedule_within_s(const char *schedule);
 struct zone; /* timezone.h */
 /* Whether the schedule is due in this minute (Unix time) by the clock of `zone` (NULL means UTC). `who` identifies the
  * object, and spreads names such as @daily over minutes and hours so that not all objects are due at once. As in cron,

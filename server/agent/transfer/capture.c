@@ -319,7 +319,11 @@ static int pass_instant(struct capture *capture, struct error *err)
         quiesce__flush_guest(quiesce);
         return saved_state__snapshot(quiesce, capture->saves, capture->run, copy_at_instant, capture, err);
     }
-    quiesce__freeze_guest(quiesce);
+    if (capture->skips_guest) {
+        quiesce__hold_guest(quiesce);
+    } else {
+        quiesce__freeze_guest(quiesce);
+    }
     if (needs_pause(capture) && quiesce__pause(quiesce, err) != STATUS_OK) {
         return (int)err->code;
     }

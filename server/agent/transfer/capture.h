@@ -49,7 +49,8 @@ struct capture {
     struct rpc_call *call;     /* optional: its end cancels the capture */
     const InstanceSpec *saves; /* optional: the root also gets the state of this machine, as that of `run` */
     const char *run;
-    bool is_paused; /* the caller has paused the instance, so all parts must be clones */
+    bool skips_guest; /* a machine's guest is not asked to flush and freeze its file systems */
+    bool is_paused;   /* the caller has paused the instance, so all parts must be clones */
 
     const char *consistency; /* the result of capture__run() (server/model/backups/consistency.h) */
 

@@ -2,11 +2,14 @@
 #include "replica_changes.h"
 
 #include "server/agent/registry/registry.h"
+#include "server/agent/storage/disk.h"
 #include "server/agent/storage/fingerprint.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_scan.h"
+#include "server/model/storage/volume_disks.h"
 #include "server/model/unchanged.h"
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 typedef Covey__Internal__V1__SnapshotVolumeRequest Source;
@@ -16,6 +19,7 @@ struct detection {
     struct host *host;
     struct arena *arena;
     int64_t began_ns;
+    bool only_times;
     const char **flushed; /* directories; the instances of a pool share one commit */
     size_t flushed_count;
 };
@@ -66,9 +70,27 @@ static bool equals_snapshot(struct detection *in, const struct opened_volume *vo
     return equal;
 }
 
+/* ZFS sets no time for some writes to mapped pages, but nothing maps a disk. */
+static void add_times(struct detection *in, const struct opened_volume *volume, struct fingerprint *fingerprint)
+{
+    if (!has_own_file_system(volume) || !volume_has_disk(volume->spec)) {
+        fingerprint__add(fingerprint, volume->path, true);
+        return;
+    }
+    struct stat disk = {0};
+    fingerprint->reliable = lstat(arena_printf(in->arena, "%s/" VOLUME_DISK, volume->path), &disk) == 0 &&
+                            S_ISREG(disk.st_mode) &&
+                            unchanged_is_settled((struct unchanged_baseline){.taken_ns = in->began_ns}, disk.st_ctim) &&
+                            EVP_DigestUpdate(fingerprint->digest, &disk.st_ctim, sizeof disk.st_ctim) == 1;
+}
+
 static void examine_opened(struct detection *in, const struct opened_volume *volume, const VolumeSpec *snapshot,
                            struct fingerprint *fingerprint, SourceState *out)
 {
+    if (in->only_times) {
+        add_times(in, volume, fingerprint);
+        return;
+    }
     const bool compares = volume->pool.driver->volume_equals_clone != NULL;
     if (compares && out->equals_snapshots) {
         out->equals_snapshots = equals_snapshot(in, volume, snapshot);
@@ -137,7 +159,8 @@ static bool is_intact(struct host *host, const VolumeSpec *spec)
 int replica_changes__detect(struct rpc_call *call, const Covey__Internal__V1__DetectChangesRequest *request,
                             Covey__Internal__V1__DetectChangesResponse **response, struct error *err, void *ud)
 {
-    struct detection in = {.host = ud, .arena = rpc_arena(call), .began_ns = unchanged_now_ns()};
+    struct detection in = {
+        .host = ud, .arena = rpc_arena(call), .began_ns = unchanged_now_ns(), .only_times = request->only_times};
     Covey__Internal__V1__DetectChangesResponse *out = arena_alloc(in.arena, sizeof *out);
     covey__internal__v1__detect_changes_response__init(out);
     out->n_sources = request->n_sources;
@@ -145,7 +168,7 @@ int replica_changes__detect(struct rpc_call *call, const Covey__Internal__V1__De
     for (size_t i = 0; i < out->n_sources; i++) { /* before any flush, which must follow a machine's last write */
         out->sources[i] = arena_alloc(in.arena, sizeof *out->sources[i]);
         covey__internal__v1__source_state__init(out->sources[i]);
-        out->sources[i]->equals_snapshots = !has_guest_cache(in.host, request->sources[i]->volume);
+        out->sources[i]->equals_snapshots = in.only_times || !has_guest_cache(in.host, request->sources[i]->volume);
     }
     for (size_t i = 0; i < out->n_sources && !rpc_call_cancelled(call); i++) {
         if (out->sources[i]->equals_snapshots) {

@@ -199,6 +199,7 @@ static int take_snapshots(struct capture capture, const SnapshotRequest *request
     covey__internal__v1__snapshot_volume_response__init(out);
     capture.parts = xcalloc(count, sizeof *capture.parts);
     capture.count = count;
+    capture.skips_guest = request->skips_guest;
     int status = open_snapshots(&capture, request, pairs, &complete, err);
     if (status == STATUS_OK && complete) {
         out->consistency = (char *)assume_consistency(&pairs[0].source);

@@ -216,7 +216,8 @@ static void write_survey(struct buf *out, struct arena *arena)
         const struct instance_ages *ages = &survey.instances[i];
         if (ages->replica_s >= 0) {
             cluster_sample(&samples, METRIC_REPLICA_AGE, ages->project, ages->name, (uint64_t)ages->replica_s);
-            cluster_sample(&samples, METRIC_REPLICA_STALE, ages->project, ages->name, ages->replica_stale);
+            cluster_sample(&samples, METRIC_REPLICA_STALE, ages->project, ages->name,
+                           ages->replica_stale || ages->replica_lag != NULL);
             cluster_sample(&samples, METRIC_REPLICAS_WANTED, ages->project, ages->name, ages->replicas_wanted);
             cluster_sample(&samples, METRIC_REPLICAS_USABLE, ages->project, ages->name, ages->replicas_usable);
             cluster_sample(&samples, METRIC_FAILOVER_SUSPENDED, ages->project, ages->name, ages->suspended);

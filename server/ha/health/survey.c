@@ -5,10 +5,10 @@
 #include "server/cluster/members.h"
 #include "server/core/base/identity.h"
 #include "server/core/scheduler/timetable.h"
+#include "server/ha/replicas/pace.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/usability.h"
 #include "server/model/backups/copy_age.h"
-#include "server/model/keys/key_table.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/pools/pools.h"
@@ -16,6 +16,7 @@
 #include "server/services/volumes/volumes.h"
 
 #include "proto/core/time_units.h"
+#include <inttypes.h>
 #include <stdlib.h>
 
 enum {
@@ -63,11 +64,30 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
 
 static bool missed_replica(const struct instance *instance, int64_t newest_ns)
 {
-    const char *schedule = settings_get(&instance->expanded.config, REPLICA_SCHEDULE);
+    const int64_t accepted_s = pace_accepted_s(instance);
+    if (accepted_s > 0) {
+        return (time_unix_ns() - newest_ns) / NS_PER_S > accepted_s + (int64_t)REPLICA_GRACE_MINUTES * 60;
+    }
     const int64_t last = time_unix_ns() / NS_PER_S / 60 - REPLICA_GRACE_MINUTES, first = newest_ns / NS_PER_S / 60 + 1;
     const struct timetable_round round = {
         .first_minute = first > last - LOOK_BACK_MINUTES ? first : last - LOOK_BACK_MINUTES, .last_minute = last};
-    return timetable_due(&round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), instance->id, 0) != 0;
+    return timetable_due(&round, pace_minutes(instance), instance->id, 0) != 0;
+}
+
+static void note_lag(const struct instance *instance, struct instance_ages *ages, struct arena *arena)
+{
+    struct pace_report pace;
+    if (!pace_report(instance, &pace) || !pace.is_behind) {
+        return;
+    }
+    ages->replica_lag = arena_printf(
+        arena, "A failover would lose up to %" PRId64 " s of its changes instead of %" PRId64 " s, because %s.",
+        pace.loss_s, pace.accepted_s,
+        pace.is_too_costly ? "not all its pools are on btrfs, ZFS or XFS" : "its replica updates do not keep up");
+    ages->replica_lag_fix =
+        arena_printf(arena, "%s, or accept a longer loss with \"covey protect --max-loss\".",
+                     pace.is_too_costly ? "Move it and its volumes to such a pool"
+                                        : "Give it a less busy host, faster disks or a faster network");
 }
 
 static int64_t age_s(int64_t unix_ns)
@@ -133,6 +153,7 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
         ages.replica_s = copy_age_s(newest_ns, instance->created_ns, time_unix_ns());
         ages.replica_in_future = copy_is_future(newest_ns, time_unix_ns());
         ages.replica_stale = ages.replica_in_future || missed_replica(instance, newest_ns);
+        note_lag(instance, &ages, survey->arena);
     }
     if (!str_empty(settings_get(&instance->expanded.config, "snapshots.schedule"))) {
         if (sql_get_int(sql, &newest_ns, err,

@@ -26,7 +26,9 @@ struct instance_ages {
     int64_t replica_s, snapshot_s; /* since the newest one, or else since the creation; -1 if none are wanted */
     int64_t replica_unix_s;        /* the date of the newest replica; 0 if there is none */
     bool replica_stale;
-    bool replica_in_future; /* so it counts as stale, and as old as the instance */
+    bool replica_in_future;  /* so it counts as stale, and as old as the instance */
+    const char *replica_lag; /* if updates do not keep up with an accepted loss, a sentence; otherwise NULL */
+    const char *replica_lag_fix;
     /* These four are set only without `obstacles`. */
     uint64_t replicas_wanted, replicas_usable;
     int64_t usable_s; /* the age of the newest usable replica, if there is one */

@@ -6,6 +6,7 @@
 #include "proto/rpc/roles.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
+#include "server/ha/replicas/pace.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/send_volumes.h"
 #include "server/model/keys/alert_rules.h"
@@ -50,14 +51,15 @@ static const char *with_volumes(const struct volume *volumes, size_t count, stru
 
 /* What all pools of an instance and of some of its volumes can do. */
 struct pool_abilities {
-    bool snapshots, differences;
-    bool pauses; /* one of them takes snapshots only in a pause of the instance */
+    bool snapshots;
+    const char *copying; /* one that cannot send differences, or NULL */
+    bool pauses;         /* one of them takes snapshots only in a pause of the instance */
 };
 
 static int read_abilities(struct sql *sql, const struct instance *instance, const struct volume *volumes, size_t count,
                           struct arena *arena, struct pool_abilities *out, struct error *err)
 {
-    *out = (struct pool_abilities){true, true, false};
+    *out = (struct pool_abilities){.snapshots = true};
     for (size_t i = 0; i <= count; i++) {
         const int64_t pool = i < count ? volumes[i].pool_id : instance->pool_id;
         Covey__Internal__V1__PoolSpec *spec = NULL;
@@ -68,7 +70,7 @@ static int read_abilities(struct sql *sql, const struct instance *instance, cons
         }
         out->snapshots = out->snapshots && (snapshots || pool_is_xfs(spec));
         out->pauses = out->pauses || pool_is_xfs(spec);
-        out->differences = out->differences && replica_keeps_base(spec);
+        out->copying = replica_keeps_base(spec) ? out->copying : spec->name;
     }
     return STATUS_OK;
 }
@@ -112,8 +114,18 @@ static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct
         read_abilities(sql, &step->next, followers.volumes, followers.count, arena, &pools, err) != STATUS_OK) {
         return (int)err->code;
     }
-    set_schedule(plan, step, REPLICA_SCHEDULE, plan->request->replica_schedule,
-                 pools.differences ? "* * * * *" : key_value(&instance_keys, REPLICA_SCHEDULE, NULL));
+    const int32_t loss_s = plan->request->max_loss;
+    set_schedule(plan, step, REPLICA_SCHEDULE,
+                 loss_s > 0 ? arena_printf(arena, "@within %" PRId32 "s", loss_s) : plan->request->replica_schedule,
+                 pools.copying == NULL ? "* * * * *" : key_value(&instance_keys, REPLICA_SCHEDULE, NULL));
+    const int64_t accepted_s = pace_accepted_s(&step->next);
+    if (pools.copying != NULL && accepted_s > 0 && accepted_s * MS_PER_S < PACE_MINUTE_MS) {
+        error_set(
+            err, STATUS_FAILED_PRECONDITION,
+            "A loss of less than a minute needs btrfs, ZFS or XFS, because each update in pool %s reads all files",
+            pools.copying);
+        return error_hint(err, "move it and its volumes to such a pool, or accept a longer loss (--max-loss)");
+    }
     return STATUS_OK;
 }
 
@@ -141,6 +153,11 @@ static int describe_failover(struct sql *sql, struct protection_plan *plan, stru
              !pools.snapshots ? " Each update freezes it while its files are copied."
              : pools.pauses   ? " Each update pauses it for a moment."
                               : "");
+    if (pace_accepted_s(next->instance) > 0) {
+        ADD_TEXT(step->shown, effects, arena,
+                 "If updates take too long for that, they are slowed down, and \"covey info\" and the doctor give the "
+                 "true loss.");
+    }
     return STATUS_OK;
 }
 
@@ -358,7 +375,7 @@ int protection__choose(struct sql *sql, struct protection_plan *plan, struct err
     plan->shown->failover = !request->no_failover && plan->member_count > 1;
     plan->shown->backups = !request->no_backups;
     if (!request->no_failover && !plan->shown->failover) {
-        if (request->no_backups || request->replicas > 0 || request->failover_after > 0 ||
+        if (request->no_backups || request->replicas > 0 || request->failover_after > 0 || request->max_loss > 0 ||
             !str_empty(request->replica_schedule)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "Failover needs a cluster of several hosts");
         }

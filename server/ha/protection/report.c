@@ -4,6 +4,7 @@
 
 #include "server/ha/forecast/single.h"
 #include "server/ha/replicas/newer_copies.h"
+#include "server/ha/replicas/pace.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/salvage.h"
 #include "server/model/backups/copy_age.h"
@@ -236,7 +237,24 @@ static const char *state_replica_age(const struct report *in, Covey__V1__LossCos
     }
     cost->age_unknown = found != NULL && found->in_future;
     cost->data_loss_seconds = age_s;
+    struct pace_report pace;
+    if (found != NULL && pace_report(in->now.instance, &pace) && found->replica->taken_ns >= pace.equal_taken_ns &&
+        pace.equal_s < age_s) {
+        cost->data_loss_seconds = pace.equal_s;
+    }
     return describe_age(cost, in->arena);
+}
+
+static const char *describe_updates(const struct report *in)
+{
+    const char *schedule = protection__schedule_text(in->now.replica_schedule, in->arena);
+    struct pace_report pace;
+    if (!pace_report(in->now.instance, &pace) || pace.loss_s <= pace.accepted_s) {
+        return arena_printf(in->arena, "Its replicas are updated %s.", schedule);
+    }
+    return arena_printf(in->arena, "Its replicas should be updated %s, but that has lately taken up to %s%s.", schedule,
+                        protection__duration_text(pace.loss_s, in->arena),
+                        pace.is_too_costly ? ", because not all its pools are on btrfs, ZFS or XFS" : "");
 }
 
 static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey__V1__InstanceForecast *forecast)
@@ -251,8 +269,8 @@ static Covey__V1__LossCost *judge_failover(const struct report *in, const Covey_
         return cost;
     }
     const char *loses = state_replica_age(in, cost, forecast->target, forecast->data_loss_seconds);
-    cost->summary = arena_printf(arena, "It would fail over after about %s, and lose %s. Its replicas are updated %s.",
-                                 after, loses, protection__schedule_text(in->now.replica_schedule, arena));
+    cost->summary =
+        arena_printf(arena, "It would fail over after about %s, and lose %s. %s", after, loses, describe_updates(in));
     return cost;
 }
 

@@ -4,6 +4,7 @@
 #include "server/cluster/noun.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/model/keys/spelling.h"
+#include "server/model/schedule.h"
 #include "space.h"
 #include <stdcountof.h>
 
@@ -22,15 +23,30 @@ static int check_schedule(const char *field, const char *value, struct arena *ar
                : error_invalid(err, field, "%s: \"%.64s\" is never due, so it would protect nothing", field, value);
 }
 
+static int check_loss(const Covey__V1__ProtectInstancesRequest *request, struct error *err)
+{
+    if (request->max_loss == 0) {
+        return STATUS_OK;
+    }
+    if (request->max_loss < SCHEDULE_WITHIN_S_MIN || request->max_loss > SCHEDULE_WITHIN_S_MAX) {
+        return error_invalid(err, "max_loss", "max_loss: must be between %d and %d seconds", SCHEDULE_WITHIN_S_MIN,
+                             SCHEDULE_WITHIN_S_MAX);
+    }
+    return str_empty(request->replica_schedule)
+               ? STATUS_OK
+               : error_invalid(err, "max_loss", "max_loss: cannot be combined with replica_schedule");
+}
+
 static int check_options(const Covey__V1__ProtectInstancesRequest *request, struct arena *arena, struct error *err)
 {
     if (request->no_failover && request->no_backups) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Without failover and backups, there is nothing to set up");
     }
-    if (request->no_failover &&
-        (request->replicas != 0 || request->failover_after != 0 || !str_empty(request->replica_schedule))) {
-        return error_invalid(err, "no_failover",
-                             "no_failover: cannot be combined with replicas, replica_schedule or failover_after");
+    if (request->no_failover && (request->replicas != 0 || request->failover_after != 0 || request->max_loss != 0 ||
+                                 !str_empty(request->replica_schedule))) {
+        return error_invalid(
+            err, "no_failover",
+            "no_failover: cannot be combined with replicas, replica_schedule, max_loss or failover_after");
     }
     if (request->no_backups &&
         (request->backup_keep != 0 || !str_empty(request->backup_target) || !str_empty(request->backup_schedule))) {
@@ -40,6 +56,7 @@ static int check_options(const Covey__V1__ProtectInstancesRequest *request, stru
     if (check_number("replicas", request->replicas, REPLICAS_MAX, err) != STATUS_OK ||
         check_number("failover_after", request->failover_after, INT32_MAX, err) != STATUS_OK ||
         check_number("backup_keep", request->backup_keep, INT32_MAX, err) != STATUS_OK ||
+        check_loss(request, err) != STATUS_OK ||
         check_schedule("replica_schedule", request->replica_schedule, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -9,21 +9,28 @@
 enum {
     MINUTES_PER_DAY = 24 * 60,
     COMMIT_BYTES = 5 << 19, /* on each host, for the update of one line; from tests/bench/run replica-wear */
+    CHANGE_BYTES = 1 << 19, /* the same on XFS; from tests/bench/run short-loss-wear */
 };
 #define NOTABLE_BYTES_PER_DAY (INT64_C(1) << 30)
 #define HEAVY_BYTES_PER_DAY (INT64_C(20) << 30)
-#define ADVICE "A dir pool on XFS (--xfs), or a longer interval (--replica-schedule), writes less."
+#define ADVICE "A dir pool on XFS (--xfs), or a longer interval (--replica-schedule or --max-loss), writes less."
 
 enum update_cost protection__update_cost(const Covey__Internal__V1__PoolSpec *pool, bool has_snapshots)
 {
     if (str_eq(pool->driver, "btrfs")) {
         return UPDATE_COSTS_COMMITS;
     }
-    return has_snapshots || pool_is_xfs(pool) ? UPDATE_COSTS_CHANGES : UPDATE_COSTS_COPY;
+    if (pool_is_xfs(pool)) {
+        return UPDATE_COSTS_JOURNAL;
+    }
+    return has_snapshots ? UPDATE_COSTS_CHANGES : UPDATE_COSTS_COPY;
 }
 
 int64_t protection__updates_per_day(const char *schedule)
 {
+    if (schedule_within_s(schedule) > 0) {
+        return (int64_t)MINUTES_PER_DAY * 60 / schedule_within_s(schedule);
+    }
     int64_t count = 0;
     for (int64_t minute = 0; minute < MINUTES_PER_DAY; minute++) {
         count += schedule_due_in(NULL, schedule, minute, 0);
@@ -46,6 +53,18 @@ static void describe_copies(Covey__V1__ProtectionStep *shown, struct replica_wea
     }
 }
 
+/* ZFS gets the figure of btrfs, because its updates also end several transactions of the whole pool. */
+static void describe_frequent(Covey__V1__ProtectionStep *shown, struct replica_wear wear, struct arena *arena)
+{
+    const bool is_xfs = wear.cost == UPDATE_COSTS_JOURNAL;
+    const int64_t bytes = (is_xfs ? CHANGE_BYTES : COMMIT_BYTES) * (int64_t)wear.hosts;
+    ADD_TEXT(shown, effects, arena,
+             "However small a change is, each update in pool %s writes %s %s on its %zu hosts together: about %s a day "
+             "if it keeps changing. A longer loss (--max-loss) writes less.",
+             wear.pool, is_xfs ? "about" : "an estimated", pool_fill_size_text(bytes, arena), wear.hosts,
+             pool_fill_size_text(bytes * wear.updates_per_day, arena));
+}
+
 void protection__describe_wear(Covey__V1__ProtectionStep *shown, struct replica_wear wear, struct arena *arena)
 {
     const int64_t commit_bytes = COMMIT_BYTES * (int64_t)wear.hosts;
@@ -57,5 +76,7 @@ void protection__describe_wear(Covey__V1__ProtectionStep *shown, struct replica_
                  "together: about %s a day if it keeps changing. " ADVICE,
                  wear.pool, pool_fill_size_text(commit_bytes, arena), wear.hosts,
                  pool_fill_size_text(commit_bytes * wear.updates_per_day, arena));
+    } else if (wear.cost != UPDATE_COSTS_COMMITS && wear.updates_per_day > MINUTES_PER_DAY) {
+        describe_frequent(shown, wear, arena);
     }
 }

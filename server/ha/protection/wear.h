@@ -7,6 +7,7 @@
 
 enum update_cost {
     UPDATE_COSTS_CHANGES, /* or nothing is known that is worth a sentence */
+    UPDATE_COSTS_JOURNAL, /* XFS; that matters only between two minutes */
     UPDATE_COSTS_COMMITS, /* btrfs */
     UPDATE_COSTS_COPY,    /* a pool without snapshots */
 };

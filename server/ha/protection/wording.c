@@ -1,6 +1,7 @@
 /* The phrases that plans and reports share. */
 #include "protection.h"
 
+#include "server/model/schedule.h"
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdcountof.h>
@@ -18,6 +19,10 @@ const char *protection__schedule_text(const char *schedule, struct arena *arena)
                                            {"@weekly", "every week"},
                                            {"@monthly", "every month"},
                                            {"@never", "only on request"}};
+    if (schedule_within_s(schedule) > 0) {
+        return arena_printf(arena, "within %s of a change",
+                            protection__duration_text(schedule_within_s(schedule), arena));
+    }
     for (size_t i = 0; i < countof(known); i++) {
         if (str_eq(schedule, known[i][0])) {
             return known[i][1];

@@ -122,7 +122,7 @@ int idle_check_load(struct sql *sql, const struct instance *instance, const stru
                     struct error *err)
 {
     struct loading in = {.check = out, .arena = arena};
-    *out = (struct idle_check){.instance = instance, .fingerprint = ""};
+    *out = (struct idle_check){.instance = instance, .fingerprint = "", .mark = ""};
     if (replica_date_next(sql, instance, &out->date, err) != STATUS_OK ||
         replicas_assess(sql, instance, online, NULL, arena, &in.assessment, err) != STATUS_OK ||
         find_replicas(sql, &in, targets, err) != STATUS_OK) {
@@ -156,14 +156,29 @@ static const Response *detect_changes(struct op *op, uint64_t member, const Requ
     return response->n_sources == request->n_sources && response->n_intact == request->n_copies ? response : NULL;
 }
 
-static void check_sources(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena)
+static const Response *ask_sources(const struct idle_check *checks, size_t count, bool only_times, int64_t timeout_ms,
+                                   struct arena *arena)
 {
     Request request = COVEY__INTERNAL__V1__DETECT_CHANGES_REQUEST__INIT;
+    request.only_times = only_times;
     request.sources = arena_alloc(arena, count * sizeof(void *));
     for (; request.n_sources < count; request.n_sources++) {
         request.sources[request.n_sources] = checks[request.n_sources].source;
     }
-    const Response *response = detect_changes(checks[0].op, checks[0].instance->member, &request, timeout_ms, arena);
+    return detect_changes(checks[0].op, checks[0].instance->member, &request, timeout_ms, arena);
+}
+
+void idle_marks_read(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena)
+{
+    const Response *response = count > 0 ? ask_sources(checks, count, true, timeout_ms, arena) : NULL;
+    for (size_t i = 0; response != NULL && i < count; i++) {
+        checks[i].mark = combine_fingerprint(&checks[i], response->sources[i]->fingerprint, arena);
+    }
+}
+
+static void check_sources(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena)
+{
+    const Response *response = ask_sources(checks, count, false, timeout_ms, arena);
     for (size_t i = 0; response != NULL && i < count; i++) {
         struct idle_check *check = &checks[i];
         check->fingerprint = combine_fingerprint(check, response->sources[i]->fingerprint, arena);

@@ -11,6 +11,7 @@ struct idle_check {
     bool possible;           /* by their rows, the targets' replicas are complete and of one date */
     bool unchanged;          /* after the run: the hosts agree */
     const char *fingerprint; /* after the run: to store with replicas that are taken later; "" if there is none */
+    const char *mark;        /* after idle_marks_read(); "" if there is none */
 
     struct op *op; /* optional, after loading: its cancellation ends the run */
     const struct instance *instance;
@@ -32,6 +33,9 @@ int idle_check_load(struct sql *sql, const struct instance *instance, const stru
                     struct error *err);
 /* Asks the hosts about instances of one member, with one call to each host. Blocks. */
 void idle_checks_run(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena);
+/* Asks the member of the instances for the times of their files, which costs no flush. An instance that still has the
+ * mark that it had before an update or a run has not been written to since, except in a guest's cache. Blocks. */
+void idle_marks_read(struct idle_check *checks, size_t count, int64_t timeout_ms, struct arena *arena);
 /* Asks only the instance's member, and returns whether the volumes appear to equal the replicas. Blocks. */
 bool idle_check_source(struct idle_check *check, int64_t timeout_ms, struct arena *arena);
 /* Inside a write, for an unchanged instance: advances the dates. ABORTED, without a change, if the instance has moved

@@ -1,6 +1,7 @@
 /* See queue.h. The list has at most one entry for each instance, oldest first. */
 #include "queue.h"
 
+#include "pace.h"
 #include "replicas.h"
 #include "server/core/scheduler/self_request.h"
 #include <inttypes.h>
@@ -8,9 +9,12 @@
 #include <stdlib.h>
 
 enum {
-    SENDERS_MAX = 16,      /* other operations must find workers too */
+    SENDERS_MAX = 16,      /* of each lane; other operations must find workers too */
     SEND_MS = 3600 * 1000, /* the time to wait for one update before its sender continues */
 };
+
+/* Frequent updates and the others have their own senders, so that neither can keep the others waiting. */
+enum lane { LANE_ORDINARY, LANE_PACED, LANES };
 
 struct update {
     struct update *next;
@@ -23,7 +27,7 @@ struct update {
 static struct {
     pthread_mutex_t lock; /* protects the other fields, and the entries */
     struct update *first;
-    size_t senders;
+    size_t senders[LANES];
 } queue = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* The caller holds the lock. Returns the link to the instance's entry, or the end of the list. */
@@ -36,34 +40,40 @@ static struct update **link_of(int64_t instance)
     return at;
 }
 
-static void request_update(const struct update *update, struct arena *arena)
+static enum lane lane_of(const struct update *update)
+{
+    return update->minute == QUEUE_PACED ? LANE_PACED : LANE_ORDINARY;
+}
+
+static int request_update(const struct update *update, struct arena *arena)
 {
     struct error err = ERROR_INIT;
     Covey__V1__InstanceReplicasRequest request = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
     request.instance = update->name;
     request.project = update->project;
-    const struct self_request asked = {
-        .service = "covey.v1.Replicas",
-        .method = "UpdateInstanceReplicas",
-        .request = &request.base,
-        .key = update->minute == QUEUE_REPAIR
-                   ? NULL
-                   : arena_printf(arena, "replica %" PRId64 " %" PRId64, update->instance, update->minute),
-        .scheduled = update->minute != QUEUE_REPAIR,
-        .wait_ms = SEND_MS};
+    const struct self_request asked = {.service = "covey.v1.Replicas",
+                                       .method = "UpdateInstanceReplicas",
+                                       .request = &request.base,
+                                       .key = update->minute > 0 ? arena_printf(arena, "replica %" PRId64 " %" PRId64,
+                                                                                update->instance, update->minute)
+                                                                 : NULL,
+                                       .scheduled = update->minute > 0,
+                                       .is_routine = update->minute == QUEUE_PACED,
+                                       .wait_ms = SEND_MS};
     const int status = self_request_send(&asked, arena, &err);
     /* A failed operation is FAILED_PRECONDITION. NOT_FOUND is about the row of the instance or of the operation. */
     if (status != STATUS_OK && status != STATUS_NOT_FOUND) {
         log_warn("replicas.schedule", "instance=%s project=%s error=\"%s\"", update->name, update->project, err.text);
     }
+    return status;
 }
 
 /* Copies the oldest waiting request. Without one, the sender is counted as ended. */
-static bool take_next(struct update *out, struct arena *arena)
+static bool take_next(enum lane lane, struct update *out, struct arena *arena)
 {
     pthread_mutex_lock(&queue.lock);
     struct update *update = queue.first;
-    while (update != NULL && update->runs) {
+    while (update != NULL && (update->runs || lane_of(update) != lane)) {
         update = update->next;
     }
     if (update != NULL) {
@@ -74,10 +84,22 @@ static bool take_next(struct update *out, struct arena *arena)
         update->runs = true;
         update->minute = 0;
     } else {
-        queue.senders--;
+        queue.senders[lane]--;
     }
     pthread_mutex_unlock(&queue.lock);
     return update != NULL;
+}
+
+static void *sender_main(void *ud);
+
+/* The caller holds the lock. If no thread can be started, the entry waits for the next sender. */
+static void start_sender(const struct update *update)
+{
+    static enum lane lanes[LANES] = {LANE_ORDINARY, LANE_PACED};
+    const enum lane lane = lane_of(update);
+    if (queue.senders[lane] < SENDERS_MAX && background_start("replicas.send", sender_main, &lanes[lane]) == 0) {
+        queue.senders[lane]++;
+    }
 }
 
 /* A request that arrived meanwhile goes to the end of the list. */
@@ -92,6 +114,7 @@ static void finish(const struct update *done)
     update->runs = false;
     if (update->minute != 0 && update->minute != done->minute) {
         *link_of(done->instance) = update;
+        start_sender(update);
     } else {
         free(update->project);
         free(update->name);
@@ -102,38 +125,49 @@ static void finish(const struct update *done)
 
 static void *sender_main(void *ud)
 {
+    const enum lane lane = *(const enum lane *)ud;
     struct arena arena;
     struct update update;
     arena_init(&arena);
-    while (take_next(&update, &arena)) {
-        if (background_pause(0)) {
-            request_update(&update, &arena);
-        }
+    while (take_next(lane, &update, &arena)) {
+        const bool is_updated = background_pause(0) && request_update(&update, &arena) == STATUS_OK;
         finish(&update);
+        if (lane == LANE_PACED) {
+            pace_end(update.instance, is_updated ? PACE_UPDATED : PACE_FAILED, 0);
+        }
         arena_clear(&arena);
     }
     return NULL;
+}
+
+static void set_request(struct update *update, const char *project, const char *name, int64_t minute)
+{
+    free(update->project);
+    free(update->name);
+    update->project = xstrdup(project);
+    update->name = xstrdup(name);
+    update->minute = minute;
+    if (!update->runs) {
+        start_sender(update);
+    }
 }
 
 void replicas_queue_add(int64_t instance, const char *project, const char *name, int64_t minute)
 {
     pthread_mutex_lock(&queue.lock);
     struct update **at = link_of(instance);
+    const bool skips_turn = *at != NULL && (minute == QUEUE_PACED || (*at)->minute == QUEUE_PACED);
     if (*at == NULL) {
         *at = xcalloc(1, sizeof **at);
+        (*at)->instance = instance;
     }
-    struct update *update = *at;
-    free(update->project);
-    free(update->name);
-    update->instance = instance;
-    update->project = xstrdup(project);
-    update->name = xstrdup(name);
-    update->minute = minute;
-    /* If no thread can be started, the entry waits for the next sender. */
-    if (!update->runs && queue.senders < SENDERS_MAX && background_start("replicas.send", sender_main, NULL) == 0) {
-        queue.senders++;
+    if (!skips_turn || minute != QUEUE_PACED) {
+        set_request(*at, project, name, minute);
     }
     pthread_mutex_unlock(&queue.lock);
+    if (skips_turn) {
+        pace_end(instance, PACE_SKIPPED, 0);
+    }
 }
 
 bool replicas_queue_has(int64_t instance)

@@ -5,7 +5,10 @@
 
 #include <stdint.h>
 
-enum { QUEUE_REPAIR = -1 }; /* instead of a minute */
+enum { /* instead of a minute */
+       QUEUE_REPAIR = -1,
+       QUEUE_PACED = -2, /* a turn of pace.h, which the queue ends; it gives way to any other request */
+};
 
 /* Requests the instance's update for this minute, unless one is already waiting. It begins when the instance's current
  * one has ended. Copies the strings, and does not block. */

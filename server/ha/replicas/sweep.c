@@ -4,6 +4,7 @@
 
 #include "idle_round.h"
 #include "last_contents.h"
+#include "pace.h"
 #include "queue.h"
 #include "repair.h"
 #include "server/agent/system/conditions.h"
@@ -18,7 +19,6 @@
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/culprits.h"
-#include "server/model/keys/key_table.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/pools/remote.h"
 #include "server/services/pools/rules.h"
@@ -145,6 +145,25 @@ static int review_warning(struct sql *sql, const struct sweep *in, const struct 
     return STATUS_OK;
 }
 
+/* The files of an instance that has failed may be damaged. The first replica is left to the repairs. */
+static int follow_schedule(struct sql *sql, const struct sweep *in, const struct replica_assessment *assessment,
+                           struct due *due, struct arena *scratch, struct error *err)
+{
+    const struct instance *one = due->instance;
+    const bool has_pace = pace_accepted_s(one) > 0 && assessment->count > 0;
+    struct power power = {0};
+    due->minute = timetable_due(in->round, pace_minutes(one), one->id, one->created_ns);
+    if ((due->minute != 0 || has_pace) && power_read(sql, one->id, scratch, &power, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(power.error)) {
+        due->minute = 0;
+    } else if (has_pace) {
+        pace_note(one, assessment->newest_usable_ns);
+    }
+    return STATUS_OK;
+}
+
 static int by_url(const void *url, const void *warned)
 {
     return strcmp(url, ((const struct warned *)warned)->url);
@@ -175,17 +194,8 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
         !str_empty(shutdown.run)) { /* a member that shuts down requests the last update itself */
         return STATUS_OK;
     }
-    const char *schedule = settings_get(&one->expanded.config, REPLICA_SCHEDULE);
-    struct power power = {0};
-    due.minute =
-        timetable_due(in->round, key_value(&instance_keys, REPLICA_SCHEDULE, schedule), one->id, one->created_ns);
-    if (due.minute != 0 && power_read(sql, one->id, scratch, &power, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!str_empty(power.error)) { /* the files of an instance that has failed may be damaged */
-        due.minute = 0;
-    }
-    if (repair_find(sql, one, &in->online, &assessment, &due.need, scratch, err) != STATUS_OK ||
+    if (follow_schedule(sql, in, &assessment, &due, scratch, err) != STATUS_OK ||
+        repair_find(sql, one, &in->online, &assessment, &due.need, scratch, err) != STATUS_OK ||
         (due.need == NULL && warned != NULL && review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -450,7 +460,9 @@ static void request_updates(const struct sweep *in)
     for (size_t i = 0; i < in->due_count; i++) {
         const struct due *due = &in->due[i];
         if (due->need == NULL && !due->updating) {
-            idle_round_add(&round, due->instance, due->minute);
+            const struct instance *one = due->instance;
+            idle_round_add(&round, one->member, ROUND_MINUTE,
+                           (struct idle_due){one->id, due->minute, one->project, one->name});
         } else if (due->minute != 0) {
             replicas_queue_add(due->instance->id, due->instance->project, due->instance->name, due->minute);
         }
@@ -459,6 +471,7 @@ static void request_updates(const struct sweep *in)
         }
     }
     idle_round_start(round);
+    pace_end_round();
     if (repair_end_round()) {
         note_change();
     }
@@ -499,6 +512,7 @@ void replicas_sweep_register(void)
     static const struct table_watch watch = {.tables = tables, .changed = note_change};
     static const struct scheduler_job job = {.name = "replicas", .interval_ms = SWEEP_MS, .run = sweep_replicas};
     idle_round_register();
+    pace_register();
     table_watch_add(&watch);
     scheduler_add(&job);
 }

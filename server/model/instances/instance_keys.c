@@ -255,16 +255,6 @@ static bool is_idmap_size(const char *value)
     return str_eq(value, "auto") || parse_i64(value, 0, UINT32_MAX, &count) == 0;
 }
 
-static int check_replica_schedule(const char *value, struct error *err)
-{
-    if (schedule_check(value, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return schedule_at_start(value)
-               ? error_set(err, STATUS_INVALID_ARGUMENT, "\"@startup\" is not supported for replicas")
-               : STATUS_OK;
-}
-
 /* ---- keys ---- */
 
 /* In an error, the quoted value follows the rule. */
@@ -303,7 +293,7 @@ static const struct value_type fuse_list = {VALUE_STRING, .check = check_fuse};
 static const struct value_type module_list = {VALUE_STRING, .check = check_modules};
 static const struct value_type backup_target = {VALUE_STRING, .check = target_reference_check_or_member};
 static const struct value_type backup_schedule = {VALUE_STRING, .check = schedule_check_backups};
-static const struct value_type replica_schedule = {VALUE_STRING, .check = check_replica_schedule};
+static const struct value_type replica_schedule = {VALUE_STRING, .check = schedule_check_replicas};
 static const struct value_type snapshot_schedule = {VALUE_STRING, .check = schedule_check};
 static const struct value_type command_line = {VALUE_STRING, .check = oci_check_command};
 static const struct value_type directory = {VALUE_STRING, .check = oci_check_directory};
@@ -525,7 +515,8 @@ static const struct config_key rows[] = {
      "A complete seccomp policy, which replaces the `security.syscalls.*` lists.", CONTAINERS},
     {"replica.members", &replica_count, "0", KEY_LIVE, "Number of other members that keep a replica for failover."},
     {"replica.schedule", &replica_schedule, "*/15 * * * *", KEY_LIVE,
-     "When to update replicas: an alias such as `@hourly`, or a five-field cron expression."},
+     "When to update replicas: an alias such as `@hourly`, a five-field cron expression, or an accepted loss such as "
+     "`@within 5s`."},
     {"security.agent.metrics", &boolean, "true", KEY_NEXT_START, "Collect metrics from the guest agent.", MACHINES},
     {"security.csm", &boolean, "false", KEY_NEXT_START,
      "Boot with a BIOS instead of UEFI. It needs `security.secureboot=false`.", MACHINES},

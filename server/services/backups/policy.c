@@ -44,9 +44,18 @@ static int64_t longest_gap_minutes(const char *schedule)
     return minutes;
 }
 
+static int64_t longest_gap_s(const char *schedule)
+{
+    if (schedule_within_s(schedule) > 0) {
+        return schedule_within_s(schedule);
+    }
+    const int64_t minutes = longest_gap_minutes(schedule);
+    return minutes < INT64_MAX ? minutes * 60 : INT64_MAX;
+}
+
 bool backup_schedule_is_rarer(const char *schedule, const char *other)
 {
-    return !str_eq(schedule, other) && longest_gap_minutes(schedule) > longest_gap_minutes(other);
+    return !str_eq(schedule, other) && longest_gap_s(schedule) > longest_gap_s(other);
 }
 
 /* ---- an instance ---- */

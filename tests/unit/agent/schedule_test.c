@@ -121,10 +121,28 @@ static void refused(void **state)
     }
 }
 
+static void accepted_loss(void **state)
+{
+    static const char *const wrong[] = {"@within",      "@within 4s",         "@within 25h",        "@within -5",
+                                        "@within soon", "@within 5s, @daily", "@daily, @within 5s", "@startup"};
+    assert_int_equal(schedule_within_s("@within 5s"), 5);
+    assert_int_equal(schedule_within_s("@within 2min"), 120);
+    assert_int_equal(schedule_within_s("@within 24h"), SCHEDULE_WITHIN_S_MAX);
+    assert_int_equal(schedule_within_s("* * * * *"), 0);
+    assert_int_equal(schedule_check_replicas("@within 5s", ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(schedule_check_replicas("@hourly", ERROR_IGNORED), STATUS_OK);
+    assert_int_equal(schedule_check_backups("@within 5s", ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
+    for (size_t i = 0; i < countof(wrong); i++) {
+        assert_int_equal(schedule_check_replicas(wrong[i], ERROR_IGNORED), STATUS_INVALID_ARGUMENT);
+        assert_int_equal(schedule_within_s(wrong[i]), 0);
+    }
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(due),         cmocka_unit_test(at_start),
-                                       cmocka_unit_test(never_due),   cmocka_unit_test(warning),
-                                       cmocka_unit_test(longest_gap), cmocka_unit_test(refused)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(due),          cmocka_unit_test(at_start),
+                                       cmocka_unit_test(never_due),    cmocka_unit_test(warning),
+                                       cmocka_unit_test(longest_gap),  cmocka_unit_test(refused),
+                                       cmocka_unit_test(accepted_loss)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -204,9 +204,10 @@ static int read_number(const struct cli *cli, const char *id, bool is_duration, 
 
 int run_protect(struct cli *cli, struct error *err)
 {
-    int64_t replicas = 0, after_s = 0, keep = 0;
+    int64_t replicas = 0, after_s = 0, loss_s = 0, keep = 0;
     if (read_number(cli, "protect-replicas", false, &replicas, err) != STATUS_OK ||
         read_number(cli, "failover-after", true, &after_s, err) != STATUS_OK ||
+        read_number(cli, "max-loss", true, &loss_s, err) != STATUS_OK ||
         read_number(cli, "backup-keep", false, &keep, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -215,6 +216,9 @@ int run_protect(struct cli *cli, struct error *err)
                                 cli_flag(cli, "replica-schedule"), "failover_after", (json_int_t)after_s, "no_backups",
                                 cli_switch(cli, "no-backups"), "backup_target", cli_flag(cli, "backup-target"),
                                 "backup_schedule", cli_flag(cli, "backup-schedule"), "backup_keep", (json_int_t)keep);
+    if (request != NULL && loss_s > 0) {
+        json_object_set_new(request, "max_loss", json_integer(loss_s));
+    }
     return request != NULL ? plan_and_apply(cli, "Protection/ProtectInstances", request, err)
                            : error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
 }

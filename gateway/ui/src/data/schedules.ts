@@ -63,5 +63,5 @@ export function describeSchedule(cron: string): string {
     daily: `Daily at ${time}, cluster time`,
     weekly: `${WEEKDAYS[Number(weekday)]}s at ${time}, cluster time`,
   };
-  return texts[kind] ?? cron;
+  return texts[kind] ?? cron.replace(/^@within (.+)/, "Within $1 of a change");
 }

@@ -178,6 +178,7 @@ function PlanDialog({ targets, undo = false, options = {}, children }: PlanProps
 /** The key that each field of the form sets. */
 const KEYS = {
   replicas: "replica.members",
+  loss: "replica.schedule",
   delay: "cluster.healing_threshold",
   backups: "backups.schedule",
   target: "backups.target",
@@ -198,6 +199,7 @@ function plannedValues(
 function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyReplicas?: boolean }): JSX.Element {
   const [values, setValues] = useState({
     replicas: "",
+    loss: "",
     delay: "",
     backups: onlyReplicas ? NONE : "",
     target: "",
@@ -211,7 +213,7 @@ function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyRep
   const noBackups = values.backups === NONE;
   const failover: Options = noFailover
     ? { no_failover: true }
-    : { replicas: Number(values.replicas), failover_after: Number(values.delay) };
+    : { replicas: Number(values.replicas), max_loss: Number(values.loss), failover_after: Number(values.delay) };
   const backups: Options = noBackups
     ? { no_backups: true }
     : { backup_target: values.target, backup_schedule: values.backups, backup_keep: Number(values.keep) };
@@ -226,7 +228,7 @@ function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyRep
         name === "delay" ? [["", cluster?.config]] : targets.map((one) => [one.name, one.expanded_config]),
       );
       const [value = ""] = found;
-      const text = value && name === "backups" ? describeSchedule(value) : value;
+      const text = value && (name === "backups" || name === "loss") ? describeSchedule(value) : value;
       meanings[name] = found.length > 1 ? "Each instance's own" : text || "Not set";
     }
     return meanings[name] ?? "Automatic";
@@ -244,6 +246,19 @@ function ProtectDialog({ targets, onlyReplicas }: { targets: Instance[]; onlyRep
             ...(onlyReplicas ? [] : [[NONE, "No failover"] satisfies [string, string]]),
           ]}
           {...control("replicas")}
+        />
+      )}
+      {isClustered() && !noFailover && (
+        <Field
+          label="Updates of the replicas"
+          choices={[
+            ["", meaning("loss", plan)],
+            ["5", "Lose at most 5 s"],
+            ["15", "Lose at most 15 s"],
+            ["60", "Lose at most 1 min"],
+            ["900", "Lose at most 15 min"],
+          ]}
+          {...control("loss")}
         />
       )}
       {isClustered() && isAdministrator() && !noFailover && (

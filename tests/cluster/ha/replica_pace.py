@@ -1,0 +1,149 @@
+"""Instances that accept a loss of seconds: their updates, what those leave out, and what is reported."""
+import json
+import mmap
+import pathlib
+import time
+
+from harness import Cluster, Member, main, test, volumes_in, wait_until
+from moving import create_pool
+from replicated import SECONDS, create, fails, problems, replicas, shell, start_cluster
+
+NOT_CHEAP = "btrfs, ZFS or XFS"
+ROUTINE = "@routine"
+
+
+def protect(member: Member, name: str) -> str:
+    return member.covey("protect", name, "--no-backups", "--max-loss", "5s", "--yes", seconds=SECONDS).stdout
+
+
+def start_protected(kind: str) -> tuple[Cluster, Member]:
+    cluster = start_cluster({})
+    home = cluster[3]
+    create_pool(cluster, "fast", kind, "400MiB")
+    create(home, "db", "--storage", "fast", count=0)
+    home.covey("start", "db")
+    shell(home, "db", "echo old >/file")
+    said = protect(home, "db")
+    assert "within 5 s of a change" in said and "a day if it keeps changing" in said, said
+    return cluster, home
+
+
+def roots(member: Member) -> list[pathlib.Path]:
+    directory = pathlib.Path(member.dir, "storage-pools/fast/containers")
+    return sorted({(directory / name).resolve() for name in volumes_in(directory) if name[0] != "."})
+
+
+def await_copy(holder: Member, text: str) -> None:
+    def has_arrived() -> bool:
+        try:
+            return any((root / "rootfs/file").read_text() == text + "\n" for root in roots(holder))
+        except FileNotFoundError:  # an update has replaced it
+            return False
+    wait_until(has_arrived, SECONDS, f"a replica with {text}")
+
+
+def host_loss(member: Member) -> dict:
+    return member.rest.get("/1.0/instances/db/protection")["host_loss"]
+
+
+def replica_dates(member: Member) -> set[str]:
+    return {one["taken_at"] for one in replicas(member, "db").values()}
+
+
+def await_idle_checks(home: Member) -> None:
+    """Three checks in a row have found the instance unchanged, and none has given the replicas another date."""
+    dates, checks, loss = set(), 0, 0
+
+    def has_three() -> bool:
+        nonlocal dates, checks, loss
+        previous, loss = loss, int(host_loss(home).get("data_loss_seconds", 0))
+        now = replica_dates(home)
+        checks = checks + (loss < previous) if now == dates else 0
+        dates = now
+        return checks == 3
+    wait_until(has_three, 2 * SECONDS, "three checks without a write", every=0.5)
+
+
+def count_history(member: Member) -> int:
+    return int(member.admin("sql", "global", "SELECT count(*) FROM operations_history").stdout.split("|")[3])
+
+
+def check_updates_between_minutes(kind: str) -> None:
+
+    cluster, home = start_protected(kind)
+    holder, events = cluster[2], cluster[1].events("operation")
+    source, history, began = roots(home)[0] / "rootfs/file", count_history(home), time.monotonic()
+    words = [f"{number:03}" for number in range(8)]
+    for word in words:
+        source.write_text(word + "\n")
+        await_copy(holder, word)
+    others = 2 + (time.monotonic() - began) // 60  # the updates of minutes, and the first one
+    assert others < len(words), "the changes have only arrived with the updates of each minute"
+    assert count_history(home) - history <= others
+    assert len({one["metadata"]["id"] for one in events.events}) <= others
+    events.close()
+    assert not [one for one in json.loads(home.covey("audit", "--format", "json").stdout) if one["address"] == ROUTINE]
+
+    await_idle_checks(home)
+    with source.open("r+b") as file, mmap.mmap(file.fileno(), 0) as memory:
+        for word in ("one", "two"):
+            memory[:3] = word.encode()
+            await_copy(holder, word)
+            await_idle_checks(home)
+    assert holder.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
+
+
+@test(600, cost="long")
+def short_loss_on_xfs() -> None:
+    check_updates_between_minutes("xfs")
+
+
+@test(600, cost="long")
+def short_loss_on_btrfs() -> None:
+    check_updates_between_minutes("btrfs")
+
+
+@test(600, cost="long")
+def commands_work_between_frequent_updates() -> None:
+    cluster, home = start_protected("xfs")
+    dates: set[str] = set()
+    while len(dates) < 6:
+        shell(home, "db", "date >>/file")
+        home.covey("file", "push", "-", "db/pushed", stdin="text")
+        assert home.rest.get("/1.0/instances/db/state")["status"] == "Running"
+        home.covey("config", "set", "db", f"limits.processes={500 + len(dates)}")
+        home.covey("snapshot", "create", "db", "brief")
+        home.covey("snapshot", "delete", "db", "brief")
+        dates.add(max(replica_dates(home)))
+    for command in ("pause", "start", "restart --force", "replica update", f"move --target {cluster[2].name}"):
+        shell(home, "db", "date >>/file") if command != "start" else None
+        home.covey(*command.split(), "db", seconds=SECONDS)
+    shell(home, "db", "echo new >/file")
+    await_copy(cluster[1], "new")
+
+    home.covey("config", "set", "db", "replica.schedule=@never")
+    assert "only on request" in host_loss(home)["summary"]
+
+
+@test(400, cost="slow")
+def short_loss_needs_a_pool_with_differences() -> None:
+    home = start_cluster({})[3]
+    create(home, "db", count=0)
+    command = ("protect", "db", "--no-backups", "--yes")
+    fails(home, NOT_CHEAP, *command, "--max-loss", "5s")
+    fails(home, NOT_CHEAP, *command, "--replica-schedule", "@within 59s")
+    fails(home, "max_loss: must be between 5 and 86400", *command, "--max-loss", "4s")
+    fails(home, "cannot be combined", *command, "--max-loss", "5min", "--replica-schedule", "@hourly")
+    fails(home, "from 5s to 24h", "config", "set", "db", "replica.schedule=@within 1s")
+    assert not replicas(home, "db")
+
+    assert "within 5 min of a change" in home.covey(*command, "--max-loss", "5min", seconds=SECONDS).stdout
+    home.covey("config", "set", "db", "replica.schedule=@within 5s")
+    said = wait_until(lambda: problems(home, "replica"), SECONDS, "the doctor's report", every=1)[0]
+    assert "instead of 5 s" in said and NOT_CHEAP in said, said
+    assert NOT_CHEAP in host_loss(home)["summary"]
+    assert "less often" in home.covey("config", "set", "db", "replica.schedule=@within 90s").stderr
+    assert not problems(home, "replica")
+
+
+main()
