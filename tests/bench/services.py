@@ -55,6 +55,7 @@ class Place:
 
     def __init__(self, member: harness.Member, name: str, pool: Optional[str] = None) -> None:
         self.member, self.name, self.pool = member, name, pool
+        self.postgres_options = ""
         self.path = "/data" if pool else f"{harness.CURRENT.dir}/{name}"
         if not pool:
             os.mkdir(self.path)
@@ -81,6 +82,10 @@ class Place:
                                      seconds=LONG_SECONDS).stdout
         return self.member.run(["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", *inside],
                                seconds=LONG_SECONDS).stdout
+
+    def start_postgres(self) -> None:
+        self.run(f"pg_ctl --wait --timeout {LONG_SECONDS} --pgdata db --log log --options "
+                 f"'{self.postgres_options} -k {self.path}' start")
 
     def update_replicas(self) -> None:
         self.member.rest.post(f"/1.0/instances/{self.name}/replicas", {}, timeout=LONG_SECONDS)
@@ -129,10 +134,11 @@ def relative_rows(what: str, turns: dict[str, list[Turn]], unit: str) -> tuple[R
 def start_database(place: Place, scale: int, settings: list[str]) -> None:
     """Its socket is in the directory, so nothing listens on the network."""
     place.add_host_programs()
-    options = " ".join(f"-c {one}" for one in ("listen_addresses=", "dynamic_shared_memory_type=sysv", *settings))
-    place.run("initdb --no-sync --auth trust db; pg_ctl --wait --pgdata db --log log --options "
-              f"'{options} -k {place.path}' start; "
-              f"pgbench --host {place.path} --initialize --quiet --scale {scale} postgres; "
+    place.postgres_options = " ".join(f"-c {one}" for one in ("listen_addresses=", "dynamic_shared_memory_type=sysv",
+                                                              *settings))
+    place.run("initdb --no-sync --auth trust db")
+    place.start_postgres()
+    place.run(f"pgbench --host {place.path} --initialize --quiet --scale {scale} postgres; "
               f"psql --host {place.path} -c checkpoint postgres")
 
 
