@@ -81,7 +81,7 @@
 {"backup export", "", "[<remote>:]<backup-target> <backup> <file>", 3, 3, "",
  "Download and decrypt a backup", run_backup_export,
  .description = "The file is for \"covey import\", \"covey storage volume import\" or \"covey admin cluster restore\". "
-                "An instance's file lacks its custom volumes, which a target stores as backups of their own. "
+                "An instance's file has its own volumes, like that of \"covey export\". "
                 "The file - is standard output.",
  .examples = "covey backup export offsite KEY cluster.backup"},
 {"backup import", "", "[<remote>:]<backup-target> <backup> [<name>]", 2, 3, "storage,target,config,device,share-volumes",

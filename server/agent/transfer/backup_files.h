@@ -26,6 +26,14 @@ int host_backup_open(struct host *host, const char *id, int *fd, int64_t *size, 
 char *host_backup_path(const struct host *host, const char *id, struct error *err);
 /* For a helper that writes the upload's file itself: fails if the disk is nearly full. */
 int host_backup_check_space(const struct host_backup_upload *upload, struct error *err);
+struct host_backup_set {
+    struct host_backup_upload *files; /* archives: the instance's, and then one for each entry of `list` */
+    size_t count;
+    json_t *list; /* see server/services/instances/create/carried_volumes.h */
+    const char *compression;
+};
+/* Fills the new upload `id` with one backup of the instance and its own volumes. */
+int host_backup_join(struct host *host, const struct host_backup_set *set, const char *id, struct error *err);
 /* A missing backup is not an error. */
 void host_backup_remove(struct host *host, const char *id);
 

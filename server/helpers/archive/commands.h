@@ -19,6 +19,7 @@ int helper__flatten(const json_t *in, json_t *out, struct error *err);
 int helper__volume_data(const json_t *in, json_t *out, struct error *err);
 int helper__backup(const json_t *in, json_t *out, struct error *err);
 int helper__backup_index(const json_t *in, json_t *out, struct error *err);
+int helper__backup_join(const json_t *in, json_t *out, struct error *err);
 int helper__backup_stream(const json_t *in, json_t *out, struct error *err);
 int helper__receive(const json_t *in, json_t *out, struct error *err);
 int helper__restic_init(const json_t *in, json_t *out, struct error *err);

@@ -21,6 +21,7 @@ static const struct helper_entry commands[] = {
     {"backup", helper__backup, true},
     {"write-iso", helper__write_iso, true},
     {"backup-index", helper__backup_index, true},
+    {"backup-join", helper__backup_join, true},
     {"backup-stream", helper__backup_stream, true},
     {"disk-inspect", helper__disk_inspect, true},
     {"disk-convert", helper__disk_convert, true},

@@ -259,11 +259,10 @@ static bool is_export_wanted(void *call)
     return !rpc_call_cancelled(call);
 }
 
-int restic_export_file(struct rpc_call *call, const char *id, struct error *err)
+int restic_write_archive(struct rpc_call *call, const char *id, struct host_backup_upload *archive, struct error *err)
 {
-    struct host_backup_upload archive;
-    int status = host_backup_begin(the_daemon->host, &archive, err);
-    char *file = status == STATUS_OK ? host_backup_path(the_daemon->host, archive.id, err) : NULL;
+    int status = host_backup_begin(the_daemon->host, archive, err);
+    char *file = status == STATUS_OK ? host_backup_path(the_daemon->host, archive->id, err) : NULL;
     const struct restic_export export = {.id = id,
                                          .file = file,
                                          .compression =
@@ -271,10 +270,7 @@ int restic_export_file(struct rpc_call *call, const char *id, struct error *err)
                                          .is_wanted = is_export_wanted,
                                          .ud = call};
     status = file != NULL ? restic_export(the_daemon->host, &export, err) : (int)err->code;
-    if (status == STATUS_OK) {
-        status = backup_export_file(call, archive.id, err);
-    }
-    host_backup_end(the_daemon->host, &archive, false);
+    host_backup_end(the_daemon->host, archive, status == STATUS_OK);
     free(file);
     return status;
 }

@@ -35,8 +35,9 @@ int restic_adopt_download(const struct bucket *bucket, const char *key, const ch
 /* After success, call restic_upload_close(). */
 int restic_read_record(const struct bucket *bucket, const struct stored *backup, struct restic_upload *out,
                        struct error *err);
-/* Writes the backup whose record is the upload `id` as an archive, and sends that. */
-int restic_export_file(struct rpc_call *call, const char *id, struct error *err);
+/* Writes the backup whose record is the upload `id` as an archive: a new upload, which the caller removes after a
+ * success. */
+int restic_write_archive(struct rpc_call *call, const char *id, struct host_backup_upload *archive, struct error *err);
 /* When this member starts to serve: removes the locks that it held when it was killed. Never blocks. */
 void restic_start(struct daemon *daemon);
 

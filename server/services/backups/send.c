@@ -9,6 +9,7 @@
 #include "server/core/scheduler/run_queue.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/admission.h"
+#include "server/services/volumes/devices.h"
 #include <stdlib.h>
 
 const Covey__V1__BackupUpload *backup_upload_of(const ProtobufCMessage *request)
@@ -98,10 +99,11 @@ static json_t *describe_volume(const struct backup_set *set, const struct volume
     for (size_t i = 0; i < set->count; i++) {
         key = set->parts[i].row.volume == volume->id ? stored_key(&set->parts[i].name, arena) : key;
     }
-    return json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:o, s:s}", "id", (json_int_t)volume->id, "created_ns",
-                     (json_int_t)volume->created_ns, "project", volume->project, "parent", volume->pool, "name",
-                     volume->name, "location", volume->member_name, "content_type", volume_content(volume),
-                     "description", volume->description, "config", config, "key", key);
+    return json_pack("{s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:s, s:o, s:s, s:b}", "id", (json_int_t)volume->id,
+                     "created_ns", (json_int_t)volume->created_ns, "project", volume->project, "parent", volume->pool,
+                     "name", volume->name, "location", volume->member_name, "content_type", volume_content(volume),
+                     "description", volume->description, "config", config, "key", key, "is_own",
+                     volumes_contain(set->own, set->own_count, volume->id));
 }
 
 /* Takes `value`. */

@@ -13,6 +13,7 @@
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/nfs.h"
+#include "server/services/volumes/own.h"
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__SnapshotVolumeRequest SnapshotRequest;
@@ -525,6 +526,10 @@ int backup_set_load(struct sql *sql, const char *operation, const ProtobufCMessa
     const struct instance *instance = out->parts[count - 1].owner.instance;
     if (instance == NULL) {
         return STATUS_OK;
+    }
+    if (volumes_own(sql, instance->project_id, instance->id, instance->member, &instance->expanded, arena, &out->own,
+                    &out->own_count, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return volumes_attached(sql, instance->project_id, instance->member, &instance->expanded.devices, arena,
                             &out->attached, &out->attached_count, err);

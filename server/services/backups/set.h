@@ -29,6 +29,8 @@ struct backup_set {
     size_t count;
     struct volume *attached; /* all custom volumes of the instance, also those that are left out */
     size_t attached_count;
+    struct volume *own; /* those of them that are its own */
+    size_t own_count;
     /* Takes the temporary snapshots that show one instant; NULL if each part is read on its own. */
     Covey__Internal__V1__SnapshotVolumeRequest *capture;
 };

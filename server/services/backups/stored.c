@@ -1,11 +1,10 @@
-/* The handlers that export, import and delete the backups in a bucket. They need no row of the database, and may
+/* The handlers that import and delete the backups in a bucket. They need no row of the database, and may
  * wait for the bucket and for the disk. */
 #include "stored.h"
 
 #include "covey/v1/backup_recovery.pb-c.h"
 #include "proto/core/json_text.h"
 #include "proto/core/time_units.h"
-#include "restic.h"
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
@@ -28,21 +27,6 @@ static int find_stored(struct rpc_call *call, const char *target, const char *ke
         return (int)err->code;
     }
     return bucket_find(bucket, key, rpc_arena(call), out, err);
-}
-
-int export_stored_backup(struct rpc_call *call, const Covey__V1__StoredBackupRequest *request,
-                         Covey__V1__ExportImageResponse **response, struct error *err, void *ud)
-{
-    struct bucket bucket;
-    struct stored backup = {0};
-    struct host_backup_upload file;
-    if (find_stored(call, request->backup_target, request->key, &bucket, &backup, err) != STATUS_OK ||
-        bucket_download(&bucket, &backup, call, &file, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const int status = (backup.name.restic ? restic_export_file : backup_export_file)(call, file.id, err);
-    host_backup_remove(the_daemon->host, file.id);
-    return status;
 }
 
 /* ---- for recoveries ---- */

@@ -56,24 +56,31 @@ static json_t *describe_options(const struct settings *options)
     return out;
 }
 
-json_t *carried_volume_describe(const struct instance *instance, const struct volume *volume,
-                                const struct volume_snapshot *snapshots, size_t count, struct arena *arena)
+json_t *carried_volume_entry(const struct device_set *own, const struct device_set *expanded,
+                             const struct volume *volume, bool is_beside_root, json_t *config, struct arena *arena)
 {
-    const struct device_set *all = &instance->expanded.devices;
     json_t *disks = json_array(), *profile_disks = json_object();
-    for (const struct device_settings *disk = all->items; disk < all->items + all->count; disk++) {
+    for (const struct device_settings *disk = expanded->items; disk < expanded->items + expanded->count; disk++) {
         if (!disk_names_volume(disk, volume)) {
             continue;
         }
         json_array_append_new(disks, json_string(disk->name));
-        if (devices_find(&instance->own.devices, disk->name) == NULL) {
+        if (devices_find(own, disk->name) == NULL) {
             json_object_set_new(profile_disks, disk->name, describe_options(&disk->options));
         }
     }
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:o}", "name", volume->name, "pool", volume->pool, "identity",
                      data_identity_of_volume(volume->created_ns, arena), "beside_root",
-                     volume->pool_id == instance->pool_id ? "true" : "false", "disks", disks, "profile_disks",
-                     profile_disks, "config", about_volume(volume, snapshots, count, arena));
+                     is_beside_root ? "true" : "false", "disks", disks, "profile_disks", profile_disks, "config",
+                     config);
+}
+
+json_t *carried_volume_describe(const struct instance *instance, const struct volume *volume,
+                                const struct volume_snapshot *snapshots, size_t count, struct arena *arena)
+{
+    return carried_volume_entry(&instance->own.devices, &instance->expanded.devices, volume,
+                                volume->pool_id == instance->pool_id, about_volume(volume, snapshots, count, arena),
+                                arena);
 }
 
 char *carried_json_text(const json_t *value, struct arena *arena)

@@ -19,6 +19,10 @@ int carried_volumes_report_others(struct sql *sql, const struct instance *instan
 /* Returns an entry of the list, which the caller owns. Pure. */
 json_t *carried_volume_describe(const struct instance *instance, const struct volume *volume,
                                 const struct volume_snapshot *snapshots, size_t count, struct arena *arena);
+/* The same for a volume of which only the names and the creation time are known. Takes `config`, which is that of the
+ * index of its backup. */
+json_t *carried_volume_entry(const struct device_set *own, const struct device_set *expanded,
+                             const struct volume *volume, bool is_beside_root, json_t *config, struct arena *arena);
 char *carried_json_text(const json_t *value, struct arena *arena);
 
 /* ---- arriving ---- */
