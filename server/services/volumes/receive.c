@@ -133,6 +133,14 @@ static int plan_receive(struct sql *sql, struct volume_task *task, struct error 
         *transfer->like = *transfer->volume.target;
         transfer->like->id = (char *)task->refreshed->volume;
     }
+    /* The client repeats the source's settings. A disk is measured when it has arrived. */
+    const struct receiving *in = task->ud;
+    struct settings source = {0};
+    settings_from_map(&source, in->request->config, in->request->n_config, task->arena);
+    if (!transfer->volume.target->block && volume_size(&source) > 0 &&
+        volume_task_follow_size(sql, task, &source, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (task->request->volume_only) {
         return STATUS_OK;
     }

@@ -15,6 +15,10 @@ void volume_snapshots_bind(void);
 Api_StorageVolumes_ListStorageVolumeSnapshots list_storage_volume_snapshots;
 Api_StorageVolumes_GetStorageVolumeSnapshot get_storage_volume_snapshot;
 
+/* restore.c. After a restore, with the volume still claimed: a file system volume that holds more than its size allows
+ * gets the snapshot's size. Returns a warning if that fails, or NULL. Blocks. */
+const char *volume_restore_fit_size(const struct snapshot_target *target);
+
 /* The owner's hook store_consistency. */
 int volume_snapshot_store_consistency(struct sql *sql, const struct snapshot_target *target, const char *consistency,
                                       struct error *err);

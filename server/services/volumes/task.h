@@ -9,6 +9,8 @@
 #include "admission.h"
 #include "server/services/transfer/transfer.h"
 
+enum { VOLUME_UNLIMITED = -1 };
+
 struct volume_task {
     struct transfer transfer;
     struct arena *arena;
@@ -19,10 +21,11 @@ struct volume_task {
     struct volume *refreshed; /* NULL unless an existing volume gets the content */
     const char *content;      /* the name of the content type */
     bool from_backup;
-    bool rows_only;     /* set by `plan` if no data has to move */
-    bool done;          /* by an earlier run */
-    int64_t disk_bytes; /* the size of a disk that has turned out larger than its configuration says, or 0 */
-    int64_t row;        /* of the volume that was created or changed */
+    bool rows_only; /* set by `plan` if no data has to move */
+    bool done;      /* by an earlier run */
+    /* The size of a volume that must be larger than its configuration says, VOLUME_UNLIMITED, or 0. */
+    int64_t disk_bytes;
+    int64_t row; /* of the volume that was created or changed */
 };
 
 struct volume_task_steps {
@@ -84,7 +87,7 @@ int volume_task_find_refreshed(struct sql *sql, const struct volume_filter *name
  * sender of `transfer`. Does nothing for a new volume. */
 int volume_task_guard(struct sql *sql, const Covey__Internal__V1__VolumeTask *request, const struct volume *source,
                       const struct transfer *transfer, struct arena *arena, struct error *err);
-/* For `plan`: a refreshed disk grows to the size in its source's configuration, if the project allows that. */
+/* For `plan`: a refreshed volume grows to the size in its source's configuration, if the project allows that. */
 int volume_task_follow_size(struct sql *sql, struct volume_task *task, const struct settings *source,
                             struct error *err);
 /* The `store` step that inserts or refreshes the volume, with its snapshots. */

@@ -1,10 +1,13 @@
 /* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
 #include "guard.h"
+#include "server/model/keys/key_table.h"
 #include "task.h"
 
 #include "proto/core/hint.h"
 
 typedef Covey__Internal__V1__VolumeTask Request;
+
+#define OWN_FILE_SYSTEM_BYTES (INT64_C(10) << 30) /* the drivers' default */
 
 int volume_task_admit(struct sql *sql, const Request *request, const char *content, struct volume_admission admission,
                       struct arena *arena, struct error *err)
@@ -77,6 +80,8 @@ static void set_disk_size(const struct volume_task *task, struct settings *confi
 {
     if (task->disk_bytes > 0) {
         settings_set(config, "size", arena_printf(task->arena, "%lldB", (long long)task->disk_bytes), task->arena);
+    } else if (task->disk_bytes == VOLUME_UNLIMITED) {
+        settings_set(config, "size", NULL, task->arena);
     }
 }
 
@@ -92,14 +97,35 @@ static int admit_disk_size(struct sql *sql, const struct volume_task *task, cons
     return volume_admit(sql, &(struct volume_admission){.next = &next, .current = former}, err);
 }
 
+/* The limit of a file system volume that has no size in this pool. */
+static int64_t default_limit(const Covey__Internal__V1__PoolSpec *pool)
+{
+    return words_contain("ceph lvm", pool->driver) ? OWN_FILE_SYSTEM_BYTES : INT64_MAX;
+}
+
+/* Whether a new copy of a source with this size would have more space than the refreshed volume. */
+static bool is_too_small(const Covey__Internal__V1__VolumeSpec *volume, int64_t size, struct arena *arena)
+{
+    struct settings pool = {0};
+    if (volume->block) {
+        return size > volume->size;
+    }
+    const int64_t limit = volume->size > 0 ? volume->size : default_limit(volume->pool);
+    settings_from_map(&pool, volume->pool->config, volume->pool->n_config, arena);
+    return size > 0 ? size > limit
+                    : str_empty(settings_get(&pool, "volume.size")) && default_limit(volume->pool) > limit;
+}
+
 int volume_task_follow_size(struct sql *sql, struct volume_task *task, const struct settings *source, struct error *err)
 {
     Covey__Internal__V1__VolumeSpec *disk = task->transfer.volume.target;
+    const int64_t size = volume_size(source);
     struct settings unused;
-    if (task->refreshed == NULL || !disk->block || volume_size(source) <= disk->size) {
+    if (task->refreshed == NULL || !is_too_small(disk, size, task->arena)) {
         return STATUS_OK;
     }
-    task->disk_bytes = disk->size = volume_size(source);
+    disk->size = size;
+    task->disk_bytes = size > 0 ? size : VOLUME_UNLIMITED;
     return admit_disk_size(sql, task, task->refreshed, &unused, err);
 }
 

@@ -98,7 +98,8 @@ int transfer_instance(struct cli *cli, struct covey_client *from, const char *na
     }
     const json_t *notes = json_object_get(json_object_get(*received, "metadata"), "notes");
     for (size_t i = 0; i < json_array_size(notes); i++) {
-        cli_say(cli, "%s\n", json_string_value(json_array_get(notes, i)));
+        cli_say(cli, "On %s: %s\n", cli_remote_name(cli, cli->argc > 1 ? cli->argv[1] : ""),
+                json_string_value(json_array_get(notes, i)));
     }
     return STATUS_OK;
 }

@@ -28,6 +28,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/snapshots.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
 #include <stdcountof.h>
@@ -392,6 +393,10 @@ static int restore_volumes(struct restoring *in, struct error *err)
                        status == STATUS_DEADLINE_EXCEEDED || status == STATUS_UNKNOWN;
         if (status != STATUS_OK) {
             return error_prefix(err, "Storage volume \"%s\"", one->object.name);
+        }
+        const char *problem = volume_restore_fit_size(one);
+        if (problem != NULL) {
+            op_warn(in->op, "%s", problem);
         }
     }
     const int status = restore_root(in, err);
