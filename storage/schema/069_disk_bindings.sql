@@ -5,8 +5,11 @@ CREATE TABLE instances_disks (
   instance_id INTEGER NOT NULL REFERENCES instances (id) ON DELETE CASCADE,
   device TEXT NOT NULL,
   storage_volume_id INTEGER REFERENCES storage_volumes (id) ON DELETE SET NULL, -- NULL: the volume is gone
+  -- The namesake that the disk had before its last move, if other instances attached that too.
+  shared_volume_id INTEGER REFERENCES storage_volumes (id) ON DELETE SET NULL,
   PRIMARY KEY (instance_id, device)
 );
+CREATE INDEX instances_disks_shared_volume ON instances_disks (shared_volume_id);
 CREATE INDEX instances_disks_volume ON instances_disks (storage_volume_id);
 
 -- Each disk keeps the volume that its name means on the instance's member. A name that means none stays without one.
@@ -44,7 +47,8 @@ FROM (SELECT * FROM own UNION ALL SELECT * FROM inherited) disk JOIN instances i
 ALTER TABLE instances_pending_items ADD COLUMN storage_volume_id INTEGER REFERENCES storage_volumes (id) ON DELETE SET NULL;
 CREATE INDEX instances_pending_items_volume ON instances_pending_items (storage_volume_id);
 UPDATE instances_pending_items AS item SET storage_volume_id = (
-  SELECT min(v.id) FROM (SELECT * FROM instances_reserved_volumes UNION ALL SELECT * FROM instances_disks) d
+  SELECT min(v.id) FROM (SELECT * FROM instances_reserved_volumes
+                         UNION ALL SELECT instance_id, device, storage_volume_id FROM instances_disks) d
   JOIN storage_volumes v ON v.id = d.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id
   WHERE d.instance_id = item.instance_id AND d.device = item.name AND o.name = json_extract(item.in_effect, '$.pool')
     AND instr(json_extract(item.in_effect, '$.source') || '/', v.name || '/') = 1)

@@ -83,6 +83,8 @@ static int set(struct cli *cli, json_t *record, void *ud, struct error *err)
     json_t *device = own_device(record, cli->argv[1], modified, err), *changes = device ? cli_changes(cli->argv + 2, cli->argc - 2, err) : NULL;
     if (!changes)
         return (int)err->code;
+    if (str_eq(json_string_value(json_object_get(changes, "type")), "none")) /* such a device has no options */
+        json_object_clear(device);
     json_object_update(device, changes);
     json_decref(changes);
     return STATUS_OK;

@@ -3,6 +3,7 @@
 
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/reserved.h"
 
@@ -39,27 +40,40 @@ const struct volume *followers_missing(const struct followers *followers, const 
     return NULL;
 }
 
+int followers_devices_on(struct sql *sql, const struct instance *instance, const struct followers *followers,
+                         uint64_t member, struct arena *arena, struct device_set *out, struct error *err)
+{
+    const struct disk_user there = {instance->id, instance->project_id, member};
+    const struct device_set others =
+        volumes_other_devices(&instance->expanded.devices, followers->volumes, followers->count, arena);
+    return disks_for_move(sql, &there, &instance->expanded, &others, arena, out, err);
+}
+
 int followers_other_devices(struct sql *sql, const struct instance *instance, const struct followers *followers,
                             struct arena *arena, struct device_set *out, struct error *err)
 {
-    const struct device_set others =
-        volumes_other_devices(&instance->expanded.devices, followers->volumes, followers->count, arena);
-    return disks_for_move(sql, instance->id, &instance->expanded, &others, arena, out, err);
+    return followers_devices_on(sql, instance, followers, 0, arena, out, err);
 }
 
 int followers_placement_load(struct sql *sql, const struct instance *instance, const struct followers *followers,
                              struct placement_query *query, struct arena *arena, struct error *err)
 {
-    struct device_set others;
-    if (followers_other_devices(sql, instance, followers, arena, &others, err) != STATUS_OK) {
-        return (int)err->code;
-    }
+    const struct device_set others =
+        volumes_other_devices(&instance->expanded.devices, followers->volumes, followers->count, arena);
     query->all_devices = &instance->expanded.devices;
     query->devices = arena_memdup(arena, &others, sizeof others);
-    int status = placement_load(sql, query, arena, err);
-    for (size_t i = 0; i < query->count && status == STATUS_OK; i++) {
-        struct placement_member *member = &query->members[i];
-        status = volumes_taken(sql, followers->volumes, followers->count, member->id, &member->volume_taken, err);
+    if (placement_load(sql, query, arena, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    for (size_t i = 0; i < query->count; i++) {
+        struct placement_member *member = &query->members[i];
+        struct device_set there = {};
+        if (followers_devices_on(sql, instance, followers, member->id, arena, &there, err) != STATUS_OK ||
+            volumes_lacking(sql, query->project, member->id, &there, arena, &member->lacks, err) != STATUS_OK ||
+            volumes_taken(sql, followers->volumes, followers->count, member->id, &member->volume_taken, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
 }

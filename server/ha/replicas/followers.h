@@ -21,7 +21,9 @@ const struct volume *followers_attached_by(const struct followers *followers, co
 /* Returns the first volume that the member's replica does not include, or NULL. */
 const struct volume *followers_missing(const struct followers *followers, const struct replica_parts *parts,
                                        uint64_t member);
-/* Returns the devices that attach none of these volumes, as they count on another member (disks_for_move()). */
+/* Returns the devices that attach none of these volumes, as they count on that other member (disks_for_move()). */
+int followers_devices_on(struct sql *sql, const struct instance *instance, const struct followers *followers,
+                         uint64_t member, struct arena *arena, struct device_set *out, struct error *err);
 int followers_other_devices(struct sql *sql, const struct instance *instance, const struct followers *followers,
                             struct arena *arena, struct device_set *out, struct error *err);
 /* placement_load() for an instance that brings these volumes along. A member with a volume of the same name is refused.

@@ -19,6 +19,7 @@
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
 #include "turn.h"
@@ -339,11 +340,22 @@ static int find_moving_volumes(struct sql *sql, const struct placement_query *qu
                            &out->following, &out->count, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const struct device_set others = volumes_other_devices(query->devices, out->following, out->count, arena);
+    out->others = volumes_other_devices(query->devices, out->following, out->count, arena);
     for (size_t i = 0; i < out->count; i++) {
         out->following[i].project_id = volumes_project(sql, query->project);
     }
-    return disks_for_move(sql, query->instance, &expanded, &others, arena, &out->others, err);
+    return STATUS_OK;
+}
+
+static int find_lacking_volume(struct sql *sql, const struct placement_query *query, struct device_set disks,
+                               struct placement_member *member, struct arena *arena, struct error *err)
+{
+    const struct disk_user there = {query->instance, query->project, member->id};
+    if (query->moves_from != 0 && disks_for_move(sql, &there, &(struct spec){*query->config, *query->devices}, &disks,
+                                                 arena, &disks, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return volumes_lacking(sql, query->project, member->id, &disks, arena, &member->lacks, err);
 }
 
 static int load_volumes(struct sql *sql, struct placement_query *query, struct arena *arena, struct error *err)
@@ -365,7 +377,7 @@ static int load_volumes(struct sql *sql, struct placement_query *query, struct a
             return (int)err->code;
         }
         member->port_taken = conflict.code != STATUS_OK;
-        if (volumes_lacking(sql, query->project, member->id, &needed.others, arena, &member->lacks, err) != STATUS_OK ||
+        if (find_lacking_volume(sql, query, needed.others, member, arena, err) != STATUS_OK ||
             volumes_taken(sql, needed.following, needed.count, member->id, &member->volume_taken, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -2,6 +2,7 @@
 #include "bindings.h"
 
 #include "devices.h"
+#include "namesakes.h"
 #include "own.h"
 #include "proto/core/cleanup.h"
 #include "server/core/base/project.h"
@@ -100,25 +101,25 @@ static int is_per_member(struct sql *sql, int64_t instance, const struct spec *e
     if (volume_relation_find(sql, volume, instance, expanded, arena, &relation, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (relation == VOLUME_SHARED) {
-        return volume_namesakes_are_free(sql, volume, expanded, volume->project_id, arena, out, err);
-    }
-    *out = relation == VOLUME_PER_MEMBER;
+    *out = relation == VOLUME_SHARED || relation == VOLUME_PER_MEMBER;
     return STATUS_OK;
 }
 
-int disks_for_move(struct sql *sql, int64_t instance, const struct spec *expanded, const struct device_set *devices,
-                   struct arena *arena, struct device_set *out, struct error *err)
+int disks_for_move(struct sql *sql, const struct disk_user *there, const struct spec *expanded,
+                   const struct device_set *devices, struct arena *arena, struct device_set *out, struct error *err)
 {
     struct device_set moved = {};
     for (size_t i = 0; i < devices->count; i++) {
         struct device_settings device = devices->items[i];
         bool per_member = false;
-        if (disk_volume(&device) != DISK_UNBOUND &&
-            is_per_member(sql, instance, expanded, &device, arena, &per_member, err) != STATUS_OK) {
+        int64_t holder = 0;
+        if ((disk_volume(&device) != DISK_UNBOUND &&
+             is_per_member(sql, there->id, expanded, &device, arena, &per_member, err) != STATUS_OK) ||
+            (per_member &&
+             namesake_find_holder(sql, there, &device, DISK_FROM_ELSEWHERE, arena, &holder, err) != STATUS_OK)) {
             return (int)err->code;
         }
-        if (per_member) {
+        if (per_member && holder == 0) {
             device.binding = (struct disk_binding){};
         }
         moved.items = arena_grow(arena, moved.items, moved.count, sizeof *moved.items);
@@ -219,7 +220,10 @@ static int store_disk(struct sql *sql, int64_t instance, const struct device_set
     return sql_exec(sql, err,
                     "INSERT INTO instances_disks (instance_id, device, storage_volume_id)"
                     " VALUES (?1, ?2, (SELECT id FROM storage_volumes WHERE id = ?3))"
-                    " ON CONFLICT DO UPDATE SET storage_volume_id = excluded.storage_volume_id"
+                    " ON CONFLICT DO UPDATE SET storage_volume_id = excluded.storage_volume_id, shared_volume_id ="
+                    " (SELECT former.id FROM storage_volumes former JOIN storage_volumes next USING (name)"
+                    " JOIN instances_disks other ON other.storage_volume_id = former.id AND other.instance_id <> ?1"
+                    " WHERE former.id = instances_disks.storage_volume_id AND next.id = ?3)"
                     " WHERE storage_volume_id IS NOT excluded.storage_volume_id",
                     "isi", instance, device->name, volume);
 }
@@ -261,12 +265,24 @@ int disks_store(struct sql *sql, int64_t instance, const struct device_set *expa
     return drop_other_rows(sql, instance, expanded, &arena, err);
 }
 
+static int load_place(struct sql *sql, struct disk_user *user, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql, "SELECT project_id, node_id FROM instances WHERE id = ?1", "i", user->id);
+    if (sql_next(row)) {
+        user->project = sql_int(row, 0);
+        user->member = (uint64_t)sql_int(row, 1);
+    }
+    return sql_done(row, err);
+}
+
 /* Where the new place has no namesake, the disk keeps its volume, so that one created later does not take its place. */
 static int take_namesakes(struct sql *sql, int64_t instance, struct spec *expanded, struct arena *arena,
                           struct error *err)
 {
     struct device_set moved = {};
-    if (disks_for_move(sql, instance, expanded, &expanded->devices, arena, &moved, err) != STATUS_OK) {
+    struct disk_user there = {.id = instance};
+    if (load_place(sql, &there, err) != STATUS_OK ||
+        disks_for_move(sql, &there, expanded, &expanded->devices, arena, &moved, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < moved.count; i++) {

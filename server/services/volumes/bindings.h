@@ -9,6 +9,7 @@
 
 #include "server/core/base/settings.h"
 
+struct disk_user;
 struct volume;
 
 /* Values of a binding other than a volume's row ID. */
@@ -41,11 +42,12 @@ int disk_follow_volume(struct sql *sql, struct device_settings *device, int64_t 
 /* Each unbound disk of `devices` takes the binding of the same device in `before`, if both name the same volume. For
  * the result of instance_expand(), which has the bindings of own devices only. Borrows from `before`. Pure. */
 void disks_keep(struct device_set *devices, const struct device_set *before);
-/* Returns the devices as they count on another member or in another project. A disk is unbound there if other
- * instances share its volume, or if volumes.follow=false keeps it per member (own.h). All others stay bound. `devices`
- * are some or all of those in `expanded`. The result has its own list, and borrows the options. */
-int disks_for_move(struct sql *sql, int64_t instance, const struct spec *expanded, const struct device_set *devices,
-                   struct arena *arena, struct device_set *out, struct error *err);
+/* Returns the devices as they count for `there`, which is on another member or in another project. A disk is unbound
+ * there if other instances share its volume or volumes.follow=false keeps it per member (own.h), unless its name would
+ * lead to another instance's data (namesakes.h). All others stay bound. `devices` are some or all of those in
+ * `expanded`. The result has its own list, and borrows the options. */
+int disks_for_move(struct sql *sql, const struct disk_user *there, const struct spec *expanded,
+                   const struct device_set *devices, struct arena *arena, struct device_set *out, struct error *err);
 
 /* ---- the map from old to new volumes, for copies, imports and restores; pure ---- */
 

@@ -3,6 +3,7 @@
 
 #include "admission.h"
 #include "bindings.h"
+#include "namesakes.h"
 #include "proto/core/hint.h"
 #include "server/core/base/project.h"
 #include "server/model/devices/volume_source.h"
@@ -158,6 +159,17 @@ static int refuse_missing(struct sql *sql, int64_t project, uint64_t member, con
         whereabouts = ": the disk's volume is in another project";
     } else if (disk_volume(device) == DISK_GONE) {
         whereabouts = ": the disk's volume was deleted";
+    }
+
+    const struct disk_user user = {.project = project, .member = member};
+    int64_t holder = 0;
+    if (*whereabouts != '\0' &&
+        namesake_find_holder(sql, &user, device, DISK_FROM_FILE, arena, &holder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (holder != 0) {
+        whereabouts = arena_printf(arena, "%s, and the one of that name belongs to %s", whereabouts,
+                                   namesake_describe_holder(sql, holder, project, arena));
     }
 
     error_invalid(err, "devices",

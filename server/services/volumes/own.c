@@ -7,7 +7,6 @@
 #include "proto/core/hint.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
-#include "server/model/sql_values.h"
 #include "volumes.h"
 
 /* What the instance's disks of one volume have in common. */
@@ -33,9 +32,14 @@ static bool keeps_volumes_per_member(const struct settings *config)
     return !str_empty(settings_get(config, VOLUMES_FOLLOW)) && !volume_flag(config, VOLUMES_FOLLOW);
 }
 
+struct other_users {
+    int64_t first; /* an instance, or 0 */
+    bool any, several;
+};
+
 /* A promotion can take a local volume away from its other users. They must not keep it from returning to them. */
-static int find_sharing(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
-                        bool *is_shared, struct error *err)
+static int find_other_users(struct sql *sql, const struct volume *volume, int64_t instance, struct arena *arena,
+                            struct other_users *out, struct error *err)
 {
     struct volume_user *users = NULL;
     size_t count = 0;
@@ -43,32 +47,61 @@ static int find_sharing(struct sql *sql, const struct volume *volume, int64_t in
     for (size_t i = 0; i < count; i++) {
         const struct volume_user *user = &users[i];
         const bool can_use = volume->remote || (!user->is_reserved && user->member == volume->member);
-        *is_shared |= user->server || (!user->profile && user->instance != instance && can_use);
+        if (user->server || (!user->profile && user->instance != instance && can_use)) {
+            out->several |= out->any && user->instance != out->first;
+            out->first = out->any ? out->first : user->instance;
+            out->any = true;
+        }
     }
     return status;
+}
+
+static enum volume_relation relation_to_sole_user(const struct volume *volume, const struct device_set *devices,
+                                                  bool is_per_member)
+{
+    const struct volume_disks disks = examine_disks(volume, devices);
+    if (volume_has_directory(volume)) {
+        return VOLUME_EXISTING_DIRECTORY;
+    }
+    if (!volume->remote && !disks.any_dependent && is_per_member) {
+        return VOLUME_PER_MEMBER;
+    }
+    return volume->iso || (!disks.any_writable && !disks.any_dependent) ? VOLUME_READ_ONLY : VOLUME_OWN;
 }
 
 int volume_relation_find(struct sql *sql, const struct volume *volume, int64_t instance, const struct spec *expanded,
                          struct arena *arena, enum volume_relation *out, struct error *err)
 {
-    const struct volume_disks disks = examine_disks(volume, &expanded->devices);
-    bool is_shared = false;
+    struct other_users others = {};
     *out = VOLUME_SHARED;
-    if (find_sharing(sql, volume, instance, arena, &is_shared, err) != STATUS_OK) {
+    if (find_other_users(sql, volume, instance, arena, &others, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (is_shared) {
-        return STATUS_OK;
+    if (!others.any) {
+        *out = relation_to_sole_user(volume, &expanded->devices, keeps_volumes_per_member(&expanded->config));
     }
+    return STATUS_OK;
+}
 
-    if (volume_has_directory(volume)) {
-        *out = VOLUME_EXISTING_DIRECTORY;
-    } else if (!volume->remote && !disks.any_dependent && keeps_volumes_per_member(&expanded->config)) {
-        *out = VOLUME_PER_MEMBER;
-    } else if (volume->iso || (!disks.any_writable && !disks.any_dependent)) {
-        *out = VOLUME_READ_ONLY;
-    } else {
-        *out = VOLUME_OWN;
+int volume_holder_find(struct sql *sql, const struct volume *volume, int64_t ignored, struct arena *arena,
+                       struct volume_holder *out, struct error *err)
+{
+    struct other_users others = {};
+    struct spec own, expanded;
+    *out = (struct volume_holder){};
+    const int status = find_other_users(sql, volume, ignored, arena, &others, err);
+    if (status != STATUS_OK || others.first == 0 || others.several) {
+        return status;
+    }
+    if (disks_load_settings(sql, others.first, &own, &expanded, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_per_member = relation_to_sole_user(volume, &expanded.devices,
+                                                     keeps_volumes_per_member(&expanded.config)) == VOLUME_PER_MEMBER;
+    /* The copy that a failover leaves behind must not keep its instance from returning to that member's volume. */
+    const bool is_left = is_per_member && settings_get(&own.config, QUOTA_LEFT) != NULL;
+    if (!is_left && relation_to_sole_user(volume, &expanded.devices, false) == VOLUME_OWN) {
+        *out = (struct volume_holder){others.first, is_per_member};
     }
     return STATUS_OK;
 }
@@ -189,85 +222,15 @@ int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64
                          changes_project ? follows_to_project : follows_to_member, arena, out, count, err);
 }
 
-static int is_own_volume_of(struct sql *sql, int64_t id, int64_t user, struct arena *arena, bool *out,
-                            struct error *err)
-{
-    struct spec own, expanded;
-    struct volume *volume = NULL;
-    enum volume_relation relation = VOLUME_SHARED;
-    if (disks_load_settings(sql, user, &own, &expanded, arena, err) != STATUS_OK ||
-        volume_load(sql, id, arena, &volume, err) != STATUS_OK ||
-        volume_relation_find(sql, volume, user, &expanded, arena, &relation, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *out = relation == VOLUME_OWN;
-    return STATUS_OK;
-}
-
-int volumes_check_uncovered(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
-                            const struct device_settings *disk, struct arena *arena, struct error *err)
-{
-    const struct device_set one = {(struct device_settings *)disk, 1};
-    struct volume *volume = NULL;
-    size_t count = 0;
-    int64_t user = 0;
-    bool is_owned = false;
-    if (volumes_attached(sql, project, member, &one, arena, &volume, &count, err) != STATUS_OK ||
-        (count > 0 && sql_get_int(sql, &user, err,
-                                  "SELECT coalesce(min(instance_id), 0) FROM instances_disks"
-                                  " WHERE storage_volume_id = ?1 AND instance_id <> ?2",
-                                  "ii", volume->id, instance) != STATUS_OK) ||
-        (user != 0 && is_own_volume_of(sql, volume->id, user, arena, &is_owned, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    if (!is_owned) {
-        return STATUS_OK;
-    }
-    error_invalid(
-        err, "devices",
-        "Without its own device \"%s\", the instance would get the profile's disk of that name, whose storage "
-        "volume \"%s\" belongs to another instance",
-        disk->name, volume->name);
-    return error_hint(err, "replace the device by one of the type none, or set its source to that volume to share it");
-}
-
-int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
-                              int64_t destination, struct arena *arena, bool *out, struct error *err)
-{
-    /* Instances that share a volume fail over one by one, and the first must not keep the others from its namesake. */
-    static const char sole_users[] =
-        "SELECT v.id, min(b.instance_id) FROM storage_volumes v JOIN instances_disks b ON b.storage_volume_id = v.id"
-        " WHERE v.storage_pool_id = ?1 AND v.project_id = ?2 AND v.type = " SQL_VOLUME_CUSTOM
-        " AND v.name = ?3 AND v.name <> '' AND v.id <> ?4 AND v.term = 0"
-        " AND NOT EXISTS (SELECT 1 FROM instances_config origin, instances_disks sharer"
-        " JOIN instances_config lost ON lost.instance_id = sharer.instance_id AND lost.key = '" QUOTA_LEFT "'"
-        " WHERE origin.instance_id = b.instance_id AND origin.key = 'volatile.evacuate.origin' AND origin.value = ?5"
-        " AND sharer.storage_volume_id = ?4)"
-        " GROUP BY v.id HAVING count(DISTINCT b.instance_id) = 1";
-    bool is_owned = false;
-    *out = true;
-    if (keeps_volumes_per_member(&expanded->config)) {
-        return STATUS_OK;
-    }
-    struct sql_stmt *row = sql_query(sql, sole_users, "iisis", volume->pool_id, destination, volume->name, volume->id,
-                                     volume->member_name);
-    while (!is_owned && sql_next(row)) {
-        if (is_own_volume_of(sql, sql_int(row, 0), sql_int(row, 1), arena, &is_owned, err) != STATUS_OK) {
-            sql_done(row, ERROR_IGNORED);
-            return (int)err->code;
-        }
-    }
-    *out = !is_owned;
-    return sql_done(row, err);
-}
-
 int volumes_refuse_namesake(const char *member, const char *name, struct error *err)
 {
     error_set(
         err, STATUS_FAILED_PRECONDITION,
         "The storage volume \"%s\" follows the instance, but cluster member \"%s\" already has a volume of that name",
         name, member);
-    return error_hint(err, "rename one of the two volumes, or set " VOLUMES_FOLLOW "=false to use the other one there");
+    return error_hint(err,
+                      "rename one of the two volumes; with " VOLUMES_FOLLOW "=false, the instance uses the other one "
+                      "there, unless that is another instance's");
 }
 
 int volumes_not_own(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,

@@ -53,14 +53,13 @@ int volumes_that_follow(struct sql *sql, int64_t project, int64_t instance, uint
  * a disk that the move attaches means a volume of the destination. */
 int volumes_that_move(struct sql *sql, int64_t project, int64_t instance, uint64_t member, const struct spec *expanded,
                       int64_t destination, struct arena *arena, struct volume **out, size_t *count, struct error *err);
-/* Whether a disk of this shared volume may mean its namesake on another member or in the project `destination`: not if
- * one of them is another instance's own volume, unless volumes.follow is false. */
-int volume_namesakes_are_free(struct sql *sql, const struct volume *volume, const struct spec *expanded,
-                              int64_t destination, struct arena *arena, bool *out, struct error *err);
-/* For a profile's disk that an own device of the instance has hidden so far: INVALID_ARGUMENT if it would attach
- * another instance's own volume, as that of a copy's original. */
-int volumes_check_uncovered(struct sql *sql, int64_t project, int64_t instance, uint64_t member,
-                            const struct device_settings *disk, struct arena *arena, struct error *err);
+struct volume_holder {
+    int64_t id;         /* 0: none */
+    bool is_per_member; /* the volume would be its own, but for volumes.follow=false */
+};
+/* Finds the instance that writes to the volume and is its only user, apart from `ignored`. See namesakes.h. */
+int volume_holder_find(struct sql *sql, const struct volume *volume, int64_t ignored, struct arena *arena,
+                       struct volume_holder *out, struct error *err);
 /* The project whose volumes the instances of this one attach. */
 int64_t volumes_project(struct sql *sql, int64_t project);
 /* FAILED_PRECONDITION, because the member has another volume with the name of one that follows the instance. */

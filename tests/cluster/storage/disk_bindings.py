@@ -157,11 +157,13 @@ def upgrade_binds_what_each_name_means():
 
     def report():
         return member.covey("doctor", check=False).stdout
+    advice = "covey config device set h data type=none"
     member.restart()  # each new leader examines the instances
-    wait_until(lambda: "covey config device remove h data" in report(), 60, "the dangling name")
+    wait_until(lambda: advice in report(), 60, "the dangling name")
     assert "belongs to another instance" in refusal(member, "config device remove h data")  # the profile's is c's
-    run(member, "delete c", "config device remove h data")
-    wait_until(lambda: "covey config device remove h data" not in report(), 60, "the end of the problem")
+    run(member, advice.removeprefix("covey "))
+    assert "h/data" not in bindings(member)
+    wait_until(lambda: "h data" not in report(), 60, "the end of the problem")
 
 
 main()

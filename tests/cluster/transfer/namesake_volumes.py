@@ -70,7 +70,7 @@ def move_names_the_volumes_that_stay() -> None:
     create_user(member, "owner", "common", target="node2")
     fails(member, "another instance's own volume", "move", "first", "--target", "node2")
     member.covey("move", "owner", "--target-project", "shop")
-    fails(member, "belongs to an instance there", "move", "first", "--target-project", "shop", "--target", "node2")
+    fails(member, "to another instance (owner)", "move", "first", "--target-project", "shop", "--target", "node2")
     create_volume(member, "common", "node2")
     shown = member.covey("move", "first", "--target", "node2").stderr
     assert '"default/common" (another instance attaches it too)' in shown, shown
@@ -142,7 +142,8 @@ def sharers_fail_over_to_a_volume_that_has_no_owner() -> None:
         create_volume(first, "common", member.name)
     for name in ("a", "b"):
         create_user(first, name, "common", "-c", "replica.schedule=@never", target=home.name)
-    create_user(first, "owner", "common", target=second.name)
+    first.covey("config", "set", "a", "volumes.follow=false")
+    create_user(first, "owner", "common", "-c", "volumes.follow=false", target=second.name)
     for name in ("a", "b"):
         first.covey("config", "set", name, "replica.members=1")
     fails(first, "Only 0 of 1 replicas", "replica", "update", "a")
@@ -164,6 +165,7 @@ BEFORE_UPGRADE = {
     "follows": ({"volumes.follow": "true"}, [("d", False, True)]),
     "machine": ({}, [("e", True, True)]),
     "mixed": ({}, [("f", False, True), ("g", True, False), ("inherited", True, False)]),
+    "unrelated": ({}, [("data", False, True), ("h", False, True)]),
 }
 
 
@@ -201,6 +203,9 @@ def upgrade_keeps_volumes_per_member() -> None:
     database.execute("INSERT INTO storage_pools (id, name, driver) VALUES (1, 'local', 'dir')")
     for name, (config, disks) in BEFORE_UPGRADE.items():
         add_instance(database, name, config, disks)
+    stranger = database.execute("INSERT INTO instances (node_id, project_id, name, architecture, type, creation_date)"
+                                " VALUES (2, 1, 'stranger', 2, 0, 0)").lastrowid
+    add_disk(database, "instance", stranger, "data", False)
     database.executescript("\n".join(step.read_text() for step in steps if "065" < step.name < "073"))
 
     keys = database.execute("SELECT name, value FROM instances i JOIN instances_config ON instance_id = i.id")

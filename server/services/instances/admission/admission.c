@@ -20,7 +20,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
-#include "server/services/volumes/own.h"
+#include "server/services/volumes/namesakes.h"
 #include "without_quorum.h"
 #include <string.h>
 
@@ -190,6 +190,33 @@ static struct device_set disks_changed(const struct device_set *before, const st
     return changed;
 }
 
+static struct disk_user user_of_disks(const struct check *check)
+{
+    const struct instance *now = check->admission->now, *next = check->admission->next;
+    return (struct disk_user){now != NULL ? now->id : 0, next->project_id, next->member, next->profile_ids,
+                              next->profile_count};
+}
+
+/* Checks those of the disks that the instance gets from its profiles with this change. A new instance has no member
+ * yet, so its creation does that. */
+static int check_profile_disks(struct sql *sql, const struct check *check, const struct device_set *disks,
+                               struct error *err)
+{
+    const struct disk_user user = user_of_disks(check);
+    const struct device_set added = devices_changed(&check->expanded->devices, disks, check->arena);
+    for (size_t i = 0; i < disks->count && check->admission->now != NULL; i++) {
+        const struct device_settings *disk = &disks->items[i];
+        const bool is_uncovered = devices_find(&check->own->devices, disk->name) != NULL;
+        if (devices_find(&check->admission->next->own.devices, disk->name) == NULL &&
+            (is_uncovered || devices_find(&added, disk->name) != NULL) &&
+            namesake_check(sql, &user, disk, is_uncovered ? DISK_UNCOVERED : DISK_FROM_PROFILE, check->arena, err) !=
+                STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Checks the networks and volumes that devices name. A volume belongs to a project and is stored on a member. */
 static int check_references(struct sql *sql, const struct check *check, struct error *err)
 {
@@ -213,14 +240,8 @@ static int check_references(struct sql *sql, const struct check *check, struct e
                                 "\"covey storage volume copy --target-project\", or detach it")
                    : (int)err->code;
     }
-    for (size_t i = 0; i < attached.count; i++) {
-        const struct device_settings *disk = &attached.items[i];
-        if (devices_find(&check->own->devices, disk->name) != NULL &&
-            devices_find(&next->own.devices, disk->name) == NULL &&
-            volumes_check_uncovered(sql, next->project_id, next->id, next->member, disk, check->arena, err) !=
-                STATUS_OK) {
-            return (int)err->code;
-        }
+    if (check_profile_disks(sql, check, &attached, err) != STATUS_OK) {
+        return (int)err->code;
     }
     return volumes_check_twins(sql, next->project_id, next->member, &changed, all, check->arena, err);
 }
@@ -321,7 +342,8 @@ static int keep_bindings(struct sql *sql, const struct check *check, struct erro
     if (next->member == now->member && !check->enters_project) {
         return STATUS_OK;
     }
-    return disks_for_move(sql, now->id, &now->expanded, devices, check->arena, devices, err);
+    const struct disk_user there = user_of_disks(check);
+    return disks_for_move(sql, &there, &now->expanded, devices, check->arena, devices, err);
 }
 
 /* Gives `next` settings of its own with the volatile keys that it must have, and expands them. */

@@ -30,6 +30,7 @@
 #include "server/services/instances/read/unfinished.h"
 #include "server/services/networks/read/ovn_wait.h"
 #include "server/services/volumes/bindings.h"
+#include "server/services/volumes/namesakes.h"
 #include <stdcountof.h>
 #include <string.h>
 
@@ -553,6 +554,23 @@ static int make_change(struct rpc_call *call, struct instance_update *update, st
 
 /* ---- the request ---- */
 
+static void report_sharing(struct rpc_call *call, const struct change_plan *plan)
+{
+    const struct instance *after = plan->after;
+    const struct disk_user user = {after->id, after->project_id, after->member};
+    struct device_set added = {};
+    for (size_t i = 0; i < after->expanded.devices.count; i++) {
+        const struct device_settings *disk = &after->expanded.devices.items[i];
+        if (disk_volume(disk) == DISK_UNBOUND) {
+            *devices_add(&added, disk->name, rpc_arena(call)) = *disk;
+        }
+    }
+    const char *text = namesakes_describe_sharing(&user, &added, rpc_arena(call));
+    if (text != NULL) {
+        rpc_warn(call, "%s", text);
+    }
+}
+
 static int run_update(struct rpc_call *call, struct instance_update *update, Covey__V1__Operation **operation,
                       struct error *err)
 {
@@ -575,8 +593,11 @@ static int run_update(struct rpc_call *call, struct instance_update *update, Cov
         return status;
     }
     const struct change_plan *plan = &update->stored;
-    return plan->count > 0 ? ovn_wait_for_instance(id, &plan->before->expanded, &plan->after->expanded, err)
-                           : ovn_wait_for_instance(id, NULL, NULL, err);
+    if (plan->count == 0) {
+        return ovn_wait_for_instance(id, NULL, NULL, err);
+    }
+    report_sharing(call, plan);
+    return ovn_wait_for_instance(id, &plan->before->expanded, &plan->after->expanded, err);
 }
 
 int update_instance(struct rpc_call *call, const Covey__V1__UpdateInstanceRequest *request,

@@ -17,7 +17,7 @@
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/rules.h"
 #include "server/services/volumes/devices.h"
-#include "server/services/volumes/own.h"
+#include "server/services/volumes/namesakes.h"
 
 /* In the configuration of the stored request. */
 #define STORED_LIST "carried"
@@ -172,18 +172,17 @@ static int insert_snapshot(struct sql *sql, Covey__V1__InstanceSnapshot *was, in
 static int check_namesakes(struct sql *sql, const struct creation *creation, struct error *err)
 {
     const struct device_set *all = &creation->expanded.devices;
-    for (size_t i = 0; i < all->count; i++) {
-        const struct device_set one = {.items = &all->items[i], .count = 1};
-        if (is_chosen(creation->backup, one.items->name)) {
+    const struct disk_user user = {.project = creation->project_id, .member = creation->place.member};
+    for (const struct device_settings *disk = all->items; disk < all->items + all->count; disk++) {
+        if (is_chosen(creation->backup, disk->name)) {
             continue;
         }
-        const int status = carried_arrival_check_namesakes(sql, creation->project_id, creation->place.member, &one,
-                                                           creation->arena, err);
+        const int status = namesake_check(sql, &user, disk, DISK_FROM_FILE, creation->arena, err);
         if (status == STATUS_FAILED_PRECONDITION) {
             return error_hint(err,
-                              "to attach it to both, add --share-volumes, or set " VOLUMES_FOLLOW "=false on that "
-                              "instance; to attach another volume, add -d %s,source=VOLUME",
-                              one.items->name);
+                              "to attach it to both, add --share-volumes, or detach it until the import has ended; to "
+                              "attach another volume, add -d %s,source=VOLUME",
+                              disk->name);
         }
         if (status != STATUS_OK) {
             return status;

@@ -4,7 +4,6 @@
 #include "server/core/operations/warn.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/import.h"
-#include "server/services/volumes/own.h"
 
 /* ---- carried volumes ---- */
 
@@ -127,46 +126,6 @@ void carried_arrival_report(struct op *op, const struct new_volumes *set)
 }
 
 /* ---- existing volumes ---- */
-
-int carried_arrival_is_owned(struct sql *sql, const struct volume *volume, struct arena *arena, bool *is_owned,
-                             struct error *err)
-{
-    struct volume_user *users = NULL;
-    struct instance *user = NULL;
-    enum volume_relation relation = VOLUME_SHARED;
-    size_t count = 0;
-    int status = volume_users(sql, volume, arena, &users, &count, err);
-    for (size_t i = 0; i < count && user == NULL && status == STATUS_OK; i++) {
-        status = users[i].instance != 0 ? instance_load_id(sql, users[i].instance, arena, &user, err) : STATUS_OK;
-    }
-    if (status == STATUS_OK && user != NULL) {
-        status = volume_relation_find(sql, volume, user->id, &user->expanded, arena, &relation, err);
-    }
-    *is_owned = relation == VOLUME_OWN;
-    return status;
-}
-
-int carried_arrival_check_namesakes(struct sql *sql, int64_t project, uint64_t member, const struct device_set *disks,
-                                    struct arena *arena, struct error *err)
-{
-    for (size_t i = 0; i < disks->count; i++) {
-        const struct device_set one = {.items = &disks->items[i], .count = 1};
-        struct volume *volume = NULL;
-        size_t count = 0;
-        bool is_owned = false;
-        if (volumes_attached(sql, project, member, &one, arena, &volume, &count, err) != STATUS_OK ||
-            (count > 0 && carried_arrival_is_owned(sql, volume, arena, &is_owned, err) != STATUS_OK)) {
-            return (int)err->code;
-        }
-        if (is_owned) {
-            return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
-                                 "Disk \"%s\" comes without its data, and storage volume \"%s/%s\" belongs to another "
-                                 "instance",
-                                 one.items->name, volume->pool, volume->name);
-        }
-    }
-    return STATUS_OK;
-}
 
 void carried_arrival_report_namesakes(struct op *op, const struct device_set *disks, const char *subject)
 {

@@ -24,13 +24,6 @@ int carried_arrival_begin(struct sql *sql, const struct new_volumes *set, struct
 /* Returns a copy of a snapshot's record whose disks name the new volumes, or `was` if there are none. Pure. */
 Covey__V1__InstanceSnapshot *carried_arrival_map(const struct new_volumes *set, Covey__V1__InstanceSnapshot *was);
 
-/* Whether the volume is the own one of an instance. */
-int carried_arrival_is_owned(struct sql *sql, const struct volume *volume, struct arena *arena, bool *is_owned,
-                             struct error *err);
-/* Refuses these disks of a new instance if one would attach the own volume of another. The instance must not be bound
- * to them yet. The caller adds the way out. */
-int carried_arrival_check_namesakes(struct sql *sql, int64_t project, uint64_t member, const struct device_set *disks,
-                                    struct arena *arena, struct error *err);
 /* Warns that these disks attach existing volumes. `subject` lacks their data, and begins the sentence. */
 void carried_arrival_report_namesakes(struct op *op, const struct device_set *disks, const char *subject);
 /* Tells the client where each volume is whose pool or name has changed. */

@@ -72,19 +72,8 @@ struct planning {
     struct creation *creation;
     struct copy_source *from;
     struct spec expanded; /* of the copy, while its disks still name the source's volumes */
-    bool keeps_profiles;  /* it has profiles of the same names as the source */
     int64_t project;      /* whose volumes the copy uses */
 };
-
-static bool has_same_profiles(const struct creation *creation)
-{
-    const struct copy_source *from = &creation->original;
-    bool is_same = creation->profile_count == from->profile_count;
-    for (size_t i = 0; i < from->profile_count && is_same; i++) {
-        is_same = str_eq(creation->profiles[i], from->profiles[i]);
-    }
-    return is_same;
-}
 
 /* A volume that the snapshot includes was the instance's own then. A request for volumes.follow=true applies to the
  * source too, so that a volume which that keeps per member can be copied. */
@@ -127,8 +116,8 @@ static int find_requested_pool(struct sql *sql, const struct planning *in, struc
     return STATUS_OK;
 }
 
-/* Makes the copy's disks name the volume wherever the request has not chosen another. Another project's profile of
- * the same name may lack the disk, or have an unrelated one. */
+/* Makes the copy's disks name the volume wherever the request has not chosen another. As in an import, a profile's disk
+ * comes along even if the copy's profiles lack it, or have an unrelated one. */
 static int inherit_disks(struct sql *sql, struct planning *in, const struct volume *volume, const char **pool,
                          struct error *err)
 {
@@ -136,7 +125,7 @@ static int inherit_disks(struct sql *sql, struct planning *in, const struct volu
     struct arena *arena = in->creation->arena;
     for (const struct device_settings *disk = disks->items; disk < disks->items + disks->count; disk++) {
         const bool is_own = devices_find(&in->creation->own.devices, disk->name) != NULL;
-        if (disk_volume(disk) != volume->id || (!is_own && !in->keeps_profiles)) {
+        if (disk_volume(disk) != volume->id) {
             continue;
         }
         struct device_settings *copied = devices_add(&in->expanded.devices, disk->name, arena);
@@ -297,7 +286,7 @@ static bool is_first_disk(const struct device_set *devices, size_t index)
 
 int copy_volumes_plan(struct sql *sql, struct creation *creation, struct error *err)
 {
-    struct planning in = {creation, &creation->original, .keeps_profiles = has_same_profiles(creation)};
+    struct planning in = {creation, &creation->original};
     const struct device_set *disks = &in.from->expanded.devices;
     if (!volumes_any_attached(disks, creation->arena)) {
         return STATUS_OK;

@@ -22,6 +22,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include <string.h>
 
 void creation_note_members(struct creation *work)
@@ -77,6 +78,61 @@ static const struct volume *list_coming(const struct creation *work, size_t *cou
     return is_awaited ? work->awaited : new_volumes_list(&work->volumes);
 }
 
+/* A backup or another server is the origin of all disks, and those sources check them. */
+static int check_namesakes(struct sql *sql, const struct creation *work, struct placement_member *member,
+                           struct error *err)
+{
+    const struct disk_user user = {0, work->project_id, member->id, work->profile_ids, work->profile_count};
+    const struct device_set *disks = work->place.devices;
+    if (work->backup != NULL || str_eq(work->request->source->type, "migration")) {
+        return STATUS_OK;
+    }
+    for (const struct device_settings *disk = disks->items; disk < disks->items + disks->count; disk++) {
+        const struct device_settings *kept = devices_find(&work->original.kept_disks, disk->name);
+        const struct device_settings *original = devices_find(&work->original.expanded.devices, disk->name);
+        const bool is_kept = kept != NULL && original != NULL;
+        if (disk_volume(disk) != DISK_UNBOUND || (!is_kept && devices_find(&work->own.devices, disk->name) != NULL)) {
+            continue;
+        }
+        struct device_settings named = *disk;
+        named.binding = is_kept ? original->binding : disk->binding; /* a copy may stay with its original's volume */
+        if (namesake_check(sql, &user, &named, is_kept ? DISK_FROM_ELSEWHERE : DISK_FROM_PROFILE, work->arena, err) !=
+            STATUS_OK) {
+            member->lacks = volume_of_device(disk, work->arena);
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
+/* Leaves out the members on which a disk would attach another instance's data. Fails if that leaves none. */
+static int avoid_held_volumes(struct sql *sql, struct creation *work, struct error *err)
+{
+    struct placement_query *query = &work->place;
+    struct error refusal = ERROR_INIT;
+    bool has_member = false;
+    for (size_t i = 0; i < query->count; i++) {
+        struct placement_member *member = &query->members[i];
+        struct error why = ERROR_INIT;
+        if (member->lacks != NULL || (query->target != 0 && query->target != member->id)) {
+            continue;
+        }
+        if (check_namesakes(sql, work, member, &why) == STATUS_OK) {
+            has_member = true;
+        } else if (why.cause == CAUSE_IN_USE) {
+            refusal = why;
+        } else {
+            *err = why;
+            return (int)err->code;
+        }
+    }
+    if (has_member || refusal.code == STATUS_OK) {
+        return STATUS_OK;
+    }
+    *err = refusal;
+    return (int)err->code;
+}
+
 /* Sets query->member, to 0 if no member is suitable. */
 static int choose_member(struct sql *sql, struct creation *work, struct error *err)
 {
@@ -110,6 +166,9 @@ static int choose_member(struct sql *sql, struct creation *work, struct error *e
         return (int)err->code;
     }
     if (query->target != 0 && check_target(work, placement_member_of(query, query->target), err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (avoid_held_volumes(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!work->clustered && work->type == INSTANCE_TYPE_MACHINE) { /* with only one host, the user has chosen it */

@@ -4,6 +4,7 @@
 #include "server/cluster/cluster.h"
 #include "server/core/base/data_guard.h"
 #include "server/core/operations/interrupt.h"
+#include "server/core/operations/warn.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/services/instances/admission/admission_audit.h"
 #include "server/services/instances/admission/by_type.h"
@@ -13,6 +14,7 @@
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/volumes.h"
 #include <string.h>
 
@@ -172,6 +174,15 @@ static void remove_failed(struct op *op, const struct instance *instance, const 
     }
 }
 
+static void report_sharing(struct op *op, const struct instance *instance)
+{
+    const struct disk_user user = {instance->id, instance->project_id, instance->member};
+    const char *text = namesakes_describe_sharing(&user, &instance->expanded.devices, op_arena(op));
+    if (text != NULL) {
+        op_warn(op, "%s", text);
+    }
+}
+
 static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, const struct instance *instance,
                        Covey__Internal__V1__InstanceSpec *spec, struct error *err)
 {
@@ -204,6 +215,7 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     }
     volume_describe(instance_url(op_arena(op), "instances", instance->project, instance->name), instance->project);
     new_volumes_finish(&volumes);
+    report_sharing(op, instance);
     if (source->leaves_files || volumes.count > 0) {
         copies_remove_later(instance_uuid(instance));
     }

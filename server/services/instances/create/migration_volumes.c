@@ -6,6 +6,7 @@
 #include "server/services/instances/admission/admission.h"
 #include "server/services/transfer/migration.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/own.h"
 
 /* The client of keep_identity copies the volumes itself. */
@@ -30,15 +31,15 @@ static int can_attach(struct sql *sql, const struct creation *creation, const st
         return STATUS_OK;
     }
     for (size_t i = 0; i < count; i++) {
-        bool is_owned = false;
+        struct volume_holder holder = {};
         if (!found[i].remote && target != 0 && found[i].member != target) {
             continue;
         }
-        if (carried_arrival_is_owned(sql, &found[i], creation->arena, &is_owned, err) != STATUS_OK) {
+        if (volume_holder_find(sql, &found[i], 0, creation->arena, &holder, err) != STATUS_OK) {
             return (int)err->code;
         }
-        *can = !is_owned;
-        if (is_owned) {
+        *can = holder.id == 0;
+        if (!*can) {
             break;
         }
     }
@@ -210,10 +211,13 @@ static int settle_other_disks(struct sql *sql, struct migration_volumes *plan, s
             *devices_add(&plan->namesakes, disk->name, set->arena) = *stored;
         }
     }
-    const int status = carried_arrival_check_namesakes(sql, next->project_id, next->member, &unchosen, set->arena, err);
+    const struct disk_user user = {next->id, next->project_id, next->member};
+    int status = STATUS_OK;
+    for (size_t i = 0; i < unchosen.count && status == STATUS_OK; i++) {
+        status = namesake_check(sql, &user, &unchosen.items[i], DISK_FROM_FILE, set->arena, err);
+    }
     if (status == STATUS_FAILED_PRECONDITION) {
-        return error_hint(err, "remove the disk and attach a volume afterwards, or set " VOLUMES_FOLLOW
-                               "=false on that instance to share its volume");
+        return error_hint(err, "remove the disk and attach a volume afterwards, or rename that volume");
     }
     if (status != STATUS_OK) {
         return status;

@@ -151,7 +151,7 @@ static int apply_request(struct sql *sql, const struct instance *now, const Cove
         expand_settings(sql, now, there, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (there->project_id != now->project_id && more->profiles == NULL &&
+    if ((there->project_id != now->project_id || more->profiles != NULL) &&
         project_volumes_keep_disks(sql, now, there, arena, err) != STATUS_OK) {
         return (int)err->code;
     }

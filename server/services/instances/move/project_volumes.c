@@ -79,37 +79,6 @@ static int check_name(struct sql *sql, struct volume volume, const VolumeTask *p
     return error_hint(err, "rename one of the two volumes");
 }
 
-/* A shared volume stays, and its disk then means the new project's volume of that name. */
-static int check_shared(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,
-                        struct error *err)
-{
-    for (size_t i = 0; i < there->expanded.devices.count; i++) {
-        const struct device_settings *disk = &there->expanded.devices.items[i];
-        enum volume_relation relation = VOLUME_OWN;
-        struct volume *volume = NULL;
-        bool is_free = true;
-        if (disk_volume(disk) == DISK_UNBOUND) {
-            continue;
-        }
-        if (volume_of_disk(sql, disk, arena, &volume, err) != STATUS_OK ||
-            (volume != NULL &&
-             volume_relation_find(sql, volume, now->id, &there->expanded, arena, &relation, err) != STATUS_OK) ||
-            (relation == VOLUME_SHARED &&
-             volume_namesakes_are_free(sql, volume, &there->expanded, volumes_project(sql, there->project_id), arena,
-                                       &is_free, err) != STATUS_OK)) {
-            return (int)err->code;
-        }
-        if (!is_free) {
-            error_set(err, STATUS_FAILED_PRECONDITION,
-                      "The storage volume \"%s\" stays, because another instance attaches it too, and the one in "
-                      "project \"%s\" belongs to an instance there",
-                      volume->name, there->project);
-            return error_hint(err, "detach the volume, or rename one of the two");
-        }
-    }
-    return STATUS_OK;
-}
-
 int project_volumes_admit(struct sql *sql, const struct instance *now, const struct instance *there, bool is_tenant,
                           struct arena *arena, struct error *err)
 {
@@ -117,8 +86,7 @@ int project_volumes_admit(struct sql *sql, const struct instance *now, const str
     const struct volume_admission admission = {.project = there->project, .caller = is_tenant ? &tenant : NULL};
     struct volume *volumes = NULL;
     size_t count = 0;
-    if (check_shared(sql, now, there, arena, err) != STATUS_OK ||
-        project_volumes_list(sql, now, there, arena, &volumes, &count, err) != STATUS_OK) {
+    if (project_volumes_list(sql, now, there, arena, &volumes, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {

@@ -12,8 +12,8 @@ bool project_volumes_differ(struct sql *sql, const struct instance *now, const s
 /* The list is empty unless project_volumes_differ(). */
 int project_volumes_list(struct sql *sql, const struct instance *now, const struct instance *there, struct arena *arena,
                          struct volume **out, size_t *count, struct error *err);
-/* The new project has other profiles. Makes each inherited disk of a volume that follows an own device of `there`,
- * unless those profiles have the same disk. The caller expands its settings before and afterwards. */
+/* For a move that gives the instance other profiles. Makes each inherited disk of a volume that follows an own device
+ * of `there`, unless those profiles have the same disk. The caller expands its settings before and afterwards. */
 int project_volumes_keep_disks(struct sql *sql, const struct instance *now, struct instance *there, struct arena *arena,
                                struct error *err);
 /* Checks the names, and the restrictions and quotas of the new project. `is_tenant`: no administrator asks for it.

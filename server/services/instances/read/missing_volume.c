@@ -6,38 +6,66 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/volumes.h"
+
+/* Whether the instance could attach a volume with the disk's name, other than another instance's. */
+static int find_namesake(struct sql *sql, const struct instance *instance, const struct device_settings *device,
+                         struct arena *arena, bool *exists, struct error *err)
+{
+    const struct disk_user user = {instance->id, instance->project_id, instance->member};
+    struct device_settings by_name = {.name = device->name, .options = device->options};
+    const char *lacking = NULL;
+    int64_t holder = 0;
+    if (volumes_lacking(sql, user.project, user.member, &(struct device_set){&by_name, 1}, arena, &lacking, err) !=
+            STATUS_OK ||
+        namesake_find_holder(sql, &user, &by_name, DISK_FROM_FILE, arena, &holder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *exists = lacking == NULL && holder == 0;
+    return STATUS_OK;
+}
+
+/* The command that leaves the instance without the disk. Its removal must not uncover a profile's device. */
+static const char *describe_removal(const struct instance *instance, const char *device, bool is_inherited,
+                                    struct arena *arena)
+{
+    const bool is_own = devices_find(&instance->own.devices, device) != NULL;
+    const char *verb = is_inherited ? "set" : "remove", *rest = is_inherited ? " type=none" : "";
+    return arena_printf(arena, "\"covey config device %s %s %s%s%s\"", is_own ? verb : "add", instance->name,
+                        advice_word(device, arena), is_own ? rest : " none", project_option(instance->project, arena));
+}
 
 static int advise_device(struct sql *sql, const struct instance *instance, const struct device_settings *device,
                          struct arena *arena, const char **advice, struct error *err)
 {
-    const char *project = project_option(instance->project, arena), *lacking = NULL;
-    const char *words = arena_printf(arena, "%s %s", instance->name, advice_word(device->name, arena));
-    const bool is_own = devices_find(&instance->own.devices, device->name) != NULL;
-    struct device_settings by_name = {.name = device->name, .options = device->options};
+    const char *project = project_option(instance->project, arena);
     struct volume *elsewhere = NULL;
+    struct spec inherited = {};
+    bool has_namesake = false;
     if (volume_of_disk(sql, device, arena, &elsewhere, err) != STATUS_OK ||
-        volumes_lacking(sql, instance->project_id, instance->member, &(struct device_set){&by_name, 1}, arena, &lacking,
+        find_namesake(sql, instance, device, arena, &has_namesake, err) != STATUS_OK ||
+        instance_expand(sql, instance->profile_ids, instance->profile_count, &(struct spec){}, &inherited, arena,
                         err) != STATUS_OK) {
         return (int)err->code;
     }
+    const char *removal =
+        describe_removal(instance, device->name, devices_find(&inherited.devices, device->name) != NULL, arena);
 
     if (elsewhere != NULL && !elsewhere->remote && elsewhere->member != instance->member) {
         *advice = arena_printf(arena, "run \"covey move %s%s --target %s\" to join the volume on that member",
                                instance->name, project, elsewhere->member_name);
-    } else if (lacking != NULL) {
-        *advice = arena_printf(arena, "restore the volume, or run \"covey config device %s %s%s%s\" to do without it",
-                               is_own ? "remove" : "add", words, is_own ? "" : " none", project);
-    } else if (is_own) {
-        *advice = arena_printf(arena,
-                               "run \"covey config device remove %s%s\", and attach the volume that has its name now "
-                               "if that has the right data",
-                               words, project);
+    } else if (!has_namesake) {
+        *advice = arena_printf(arena, "restore the volume, or run %s to do without it", removal);
+    } else if (devices_find(&instance->own.devices, device->name) != NULL) {
+        *advice = arena_printf(arena, "run %s, and attach the volume that has its name now if that has the right data",
+                               removal);
     } else {
-        *advice = arena_printf(arena,
-                               "run \"covey config device override %s%s\" if the volume that has its name now has the "
-                               "right data",
-                               words, project);
+        *advice =
+            arena_printf(arena,
+                         "run \"covey config device override %s %s%s\" if the volume that has its name now has the "
+                         "right data",
+                         instance->name, advice_word(device->name, arena), project);
     }
     return STATUS_OK;
 }
