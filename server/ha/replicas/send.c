@@ -12,6 +12,7 @@
 #include "send_description.h"
 #include "send_hold.h"
 #include "send_repair.h"
+#include "send_space.h"
 #include "send_volumes.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
@@ -445,7 +446,9 @@ static int repair_snapshots(const struct arriving *to, struct error *err)
     return STATUS_OK;
 }
 
-static int send_to(struct sending *in, uint64_t member, struct error *err)
+static int send_again(void *ud, struct error *err);
+
+static int send_to(struct sending *in, uint64_t member, bool makes_space, struct error *err)
 {
     struct arriving to = {.in = in, .there = *in->instance, .former = replica_on(in, member, 0)};
     if (last_contents_check_member(&in->contents, member, err) != STATUS_OK) {
@@ -454,10 +457,13 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
     transfer_init(&to.transfer, in->op);
     to.there.member = member;
     to.there.volume = to.transfer.id;
-    if (transfer_write(&to.transfer, "coming", write_begin, &to, err) != STATUS_OK ||
-        repair_snapshots(&to, err) != STATUS_OK || fetch_root(&to.transfer, err) != STATUS_OK ||
-        sent_volumes_fetch(&in->volumes, to.repairs, err) != STATUS_OK) {
+    if (transfer_write(&to.transfer, "coming", write_begin, &to, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (repair_snapshots(&to, err) != STATUS_OK || fetch_root(&to.transfer, err) != STATUS_OK ||
+        sent_volumes_fetch(&in->volumes, to.repairs, err) != STATUS_OK) {
+        const struct cramped_update update = {to.former, &to.transfer, &in->volumes, send_again, &to};
+        return makes_space ? cramped_update_retry(&update, err) : (int)err->code;
     }
     crash_point("replica:fetched");
     if (source_hold_check(&in->hold, op_arena(in->op), err) != STATUS_OK || require_lease(in, err) != STATUS_OK ||
@@ -480,6 +486,12 @@ static int send_to(struct sending *in, uint64_t member, struct error *err)
     }
     in->sources_kept = true;
     return STATUS_OK;
+}
+
+static int send_again(void *ud, struct error *err)
+{
+    const struct arriving *failed = ud;
+    return send_to(failed->in, failed->there.member, false, err);
 }
 
 /* ---- all members ---- */
@@ -609,7 +621,7 @@ static int send_to_targets(struct sending *in, struct error *err)
     struct error first = ERROR_INIT;
     for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first) && first.code != STATUS_CANCELLED; i++) {
         struct error why = ERROR_INIT;
-        if (send_to(in, in->targets.members[i], &why) != STATUS_OK &&
+        if (send_to(in, in->targets.members[i], true, &why) != STATUS_OK &&
             (first.code == STATUS_OK || transfer_will_resume(&why) || why.code == STATUS_CANCELLED)) {
             first = why;
             in->culprit = blame_target(in, i, &first);

@@ -63,7 +63,7 @@ bool replica_exceeds(const struct replica *root, const char *lineage)
 }
 
 /* A snapshot's row counts as its root's. */
-static int check_replaceable(struct sql *sql, const struct replica_filter *filter, struct error *err)
+int replicas_check_replaceable(struct sql *sql, const struct replica_filter *filter, struct error *err)
 {
     AUTO(arena_clear) struct arena arena;
     struct replica *rows = NULL;
@@ -115,7 +115,7 @@ static int drop_rows(struct sql *sql, const struct replica_filter *filter, struc
 
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err)
 {
-    return check_replaceable(sql, filter, err) == STATUS_OK ? drop_rows(sql, filter, err) : (int)err->code;
+    return replicas_check_replaceable(sql, filter, err) == STATUS_OK ? drop_rows(sql, filter, err) : (int)err->code;
 }
 
 int replicas_rewind(struct sql *sql, int64_t instance, const char *lineage, struct error *err)

@@ -49,7 +49,9 @@ int replicas_load(struct sql *sql, const struct replica_filter *filter, struct a
  * Every replacement of a replica passes here. With a member or a row in the filter, the result is FAILED_PRECONDITION
  * if the instance does not descend from that replica. Only a user's decision drops all replicas of an instance. */
 int replicas_drop(struct sql *sql, const struct replica_filter *filter, struct error *err);
-/* The same for one copy: of the root, a custom volume or a snapshot. */
+/* Only that check, for work that ends with such a replacement. */
+int replicas_check_replaceable(struct sql *sql, const struct replica_filter *filter, struct error *err);
+/* Without that check, drops one damaged copy: of the root, a custom volume or a snapshot. */
 int replicas_drop_copy(struct sql *sql, int64_t instance, const char *volume, struct error *err);
 /* The same for all of a member's replicas that have their root or another part in this pool. */
 int replicas_drop_in_pool(struct sql *sql, int64_t pool, uint64_t member, struct error *err);
