@@ -9,6 +9,7 @@
 #include "idle.h"
 #include "last_contents.h"
 #include "lost_replicas.h"
+#include "pace.h"
 #include "send_description.h"
 #include "send_hold.h"
 #include "send_repair.h"
@@ -200,6 +201,7 @@ static int snapshot_locked(struct sending *in, struct error *err)
     }
     request->volume = root_volume(in->spec, arena);
     request->snapshot = snapshot_volume(in->source, in->spec, arena);
+    request->skips_guest = pace_skips_guest(in->op, in->instance);
     /* keep_last_contents() deals with an emptied root. */
     if (replica_check_source(in->op, in->instance->member, request->volume, true, err) != STATUS_OK) {
         return (int)err->code;
@@ -542,6 +544,9 @@ static void update_warning(const struct sending *in, const struct error *failure
         condition_set(&impossible);
     } else {
         condition_clear(&impossible);
+    }
+    if (reason != NULL && failure->code == STATUS_OK && pace_is_between_minutes(in->op, instance)) {
+        return; /* the update of each minute reports the shortage */
     }
     if (reason != NULL) {
         log_warn("replicas.missing", "text=\"%s\"", warning.message);
