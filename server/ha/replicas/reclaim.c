@@ -87,7 +87,8 @@ static int check_volumes(struct sql *sql, struct reclaim *in, struct error *err)
     }
     struct device_set others;
     const char *lacking = NULL;
-    if (followers_other_devices(sql, pair->instance, &pair->volumes, in->arena, &others, err) != STATUS_OK ||
+    if (followers_devices_on(sql, pair->instance, &pair->volumes, in->record.member, in->arena, &others, err) !=
+            STATUS_OK ||
         volumes_lacking(sql, pair->instance->project_id, in->record.member, &others, in->arena, &lacking, err) !=
             STATUS_OK) {
         return (int)err->code;

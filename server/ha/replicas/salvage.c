@@ -54,7 +54,7 @@ static int accept_flaws(struct sql *sql, const struct instance *instance, const 
         sentences_add(&choice->flaws, arena_printf(arena, "The instance returns to its former storage pool %s", pool),
                       arena);
     }
-    if (followers_other_devices(sql, instance, &choice->volumes, arena, &others, err) != STATUS_OK ||
+    if (followers_devices_on(sql, instance, &choice->volumes, replica->member, arena, &others, err) != STATUS_OK ||
         instance_detach_missing(sql, next, &others, replica->member, &choice->flaws, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
