@@ -108,6 +108,9 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     if (root->member == now->member || root->owner.pool_id != now->pool_id) {
         return STATUS_OK;
     }
+    if (replicas_check_replaceable(sql, &filter, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     int64_t usable = 0;
     bool is_remote = false;
     if (count_other_replicas(sql, swap, root, &usable, err) != STATUS_OK ||

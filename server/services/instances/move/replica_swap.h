@@ -25,7 +25,7 @@ struct replica_swap { /* starts zeroed; its memory belongs to the operation's ar
 };
 
 /* Inside the first write, before each transfer is recorded: the root, and then each custom volume with its row.
- * FAILED_PRECONDITION if the target's replica is held. */
+ * FAILED_PRECONDITION if the target's replica is held, or has writes that the instance lacks. */
 int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const struct instance *now,
                            const struct instance *there, struct transfer *root, struct error *err);
 void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer);
