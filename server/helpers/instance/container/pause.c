@@ -1,5 +1,6 @@
 /* See server/helpers/common/pause_protocol.h. */
 #include "commands.h"
+#include "freezer.h"
 #include "proto/core/cleanup.h"
 #include "server/helpers/common/markers.h"
 #include "server/helpers/common/pause_protocol.h"
@@ -41,7 +42,7 @@ int helper__pause(const char *lxcpath, const char *name, const char *owner)
     if (!container->is_running(container)) {
         answer(PAUSE_NOT_RUNNING);
     } else {
-        answer(container->freeze(container) ? PAUSE_DONE : PAUSE_FAILED);
+        answer(freezer_freeze(container) ? PAUSE_DONE : PAUSE_FAILED);
     }
     if (await_request() || is_marked(lxcpath, name, owner)) {
         answer(container->unfreeze(container) ? PAUSE_DONE : PAUSE_FAILED);
