@@ -88,7 +88,8 @@ static bool is_archive_command(const char *command)
         "backup",          "backup-index", "backup-stream",  "metadata",      "describe",
         "describe-anew",   "templates",    "template-list",  "template-read", "template-write",
         "template-remove", "send-changes", "apply-changes",  "flatten",       "volume-data",
-        "write-iso",       "digest",       "record-changes", "clone-tree",    "send-difference"};
+        "write-iso",       "digest",       "record-changes", "clone-tree",    "send-difference",
+        "backup-join"};
     for (size_t i = 0; i < countof(names); i++)
         if (str_eq(command, names[i]))
             return true;
