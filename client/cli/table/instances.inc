@@ -189,8 +189,8 @@
                 "its custom volumes. On a terminal, the command names those and asks first.",
  .examples = "covey restore web before-upgrade"},
 {"protect", "", "[<remote>:]<instance>...", 1, -1,
- "no-failover,protect-replicas,replica-schedule,failover-after,no-backups,backup-target,backup-schedule,backup-keep,"
- "dry-run,yes",
+ "no-failover,protect-replicas,replica-schedule,max-loss,failover-after,no-backups,backup-target,backup-schedule,"
+ "backup-keep,dry-run,yes",
  "Set up failover and backups for instances and their volumes", run_protect,
  .description = "Gives the instances replicas on other members, so that they survive the loss of their host, and "
                 "scheduled backups, so that they survive the loss of all hosts. The command shows its plan, including "

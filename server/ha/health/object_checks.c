@@ -134,6 +134,13 @@ static void check_replicas(struct findings *findings, const struct instance_ages
                                                   .project = ages->project,
                                                   .name = ages->name,
                                                   .cause = cause});
+    } else if (ages->replica_lag != NULL) {
+        findings_add(findings, (struct condition){.kind = WARNING_REPLICA_STALE,
+                                                  .object = CONDITION_INSTANCE,
+                                                  .project = ages->project,
+                                                  .name = ages->name,
+                                                  .cause = ages->replica_lag,
+                                                  .fix = ages->replica_lag_fix});
     }
 }
 
