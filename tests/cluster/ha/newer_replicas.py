@@ -17,8 +17,7 @@ class Lab:
     def __init__(self, config, *names, count=3, pool="default"):
         needs_covey("LXD has no replicas")
         self.cluster, self.pool = start_cluster(config, count), pool
-        self.older, self.newer, self.home = self.cluster[:3]
-        self.spares = list(self.cluster)[3:]
+        self.older, self.newer, self.home, *self.spares = self.cluster
         if pool != "default":
             create_pool(self.cluster, pool, "btrfs")
         for spare in self.spares:  # they keep the quorum, and get no replicas
@@ -34,7 +33,7 @@ class Lab:
         lose(self.home, self.older)
         sums = write(self.home, name)
         snapshot(self.home, name, "since", self.pool)
-        self.home.covey("replica", "update", name)
+        fails(self.home, "Only 1 of 2", "replica", "update", name)
         wait_for_updates(self.home)
         return sums
 
@@ -68,6 +67,11 @@ class Lab:
         assert checksums_of_copy(member, copy) == sums
 
 
+def update_survivor(member):
+    """Too few members are left for both replicas."""
+    fails(member, "Only 1 of 2", "replica", "update", "db")
+
+
 def report(member):
     return "\n".join(problems(member, "failover"))
 
@@ -87,7 +91,7 @@ def newer_replica_survives_the_promotion_of_an_older_one():
     assert f"on {lab.newer.name} has data that the one on {lab.older.name} lacks" in plan, plan
     member.covey(*promote, "--force")
     assert checksums(member, "db") == lab.old["db"]
-    member.covey("replica", "update", "db")
+    update_survivor(member)
     member.covey("replica", "verify", "db")
     assert '"covey file pull db-lost2/PATH ."' in report(member), report(member)
     assert '"db-lost2"' in member.covey("info", "db").stdout
@@ -116,13 +120,13 @@ def newer_replica_survives_on_a_member_that_is_offline_during_two_failovers():
 
     member.covey("cluster", "restore", spare.name, "--force")
     second = write(member, "db")
-    member.covey("replica", "update", "db")
+    update_survivor(member)
     lab.newer.start()
     lab.lose_one(lab.older)
     wait_until(lambda: locations(member, "Running").get("db") == spare.name, 2 * SECONDS, "the second failover")
     assert checksums(member, "db") == second
     member.covey("cluster", "restore", lab.newer.name, "--force")
-    member.covey("replica", "update", "db")
+    update_survivor(member)
     member.covey("move", "db", "--stateless", "--target", lab.newer.name)
     member.covey("config", "set", "db", "replica.members=0")
     wait_until(lambda: not replicas(member, "db"), SECONDS, "the deletion of the replicas")
@@ -140,7 +144,7 @@ def newer_replica_survives_a_forced_removal():
     member.covey("cluster", "remove", lab.home.name, "--force", "--host-is-off", "--yes")
     assert locations(member) == {"db": lab.older.name, "db-lost2": lab.newer.name}
     member.covey("cluster", "restore", lab.newer.name, "--force")
-    member.covey("replica", "update", "db")
+    update_survivor(member)
     assert '"db-lost2"' in report(member)
     lab.check_kept(member, "db-lost2", new)
 
