@@ -26,6 +26,7 @@ enum { IN, OUT, ERR, PIPES };
 
 struct run {
     int ours[PIPES], theirs[PIPES];
+    int lifeline[2]; /* see tie_to_caller() */
     int pidfd;
     pid_t pid;
     bool exited;
@@ -81,6 +82,20 @@ static int spawn(struct run *run, const char *const argv[], const char *const en
 {
     const struct program program = {.argv = argv, .env = envp, .fds = run->theirs, .fd_count = PIPES, .isolated = true};
     return program_start(&program, &run->pid);
+}
+
+/* Only this process has the pipe. When either end is closed, the kernel sends the signal of the other one to the
+ * program's group, so that needs no code that runs after a crash. PR_SET_PDEATHSIG would reach only one process. */
+static void tie_to_caller(struct run *run)
+{
+    bool tied = pipe2(run->lifeline, O_CLOEXEC) == 0;
+    for (int i = 0; i < 2 && tied; i++) {
+        tied = fcntl(run->lifeline[i], F_SETOWN, -run->pid) == 0 && fcntl(run->lifeline[i], F_SETSIG, SIGKILL) == 0 &&
+               fcntl(run->lifeline[i], F_SETFL, O_ASYNC) == 0;
+    }
+    if (!tied) {
+        log_warn("process.untied", "pid=%d errno=%d", (int)run->pid, errno); /* a cancellation still kills the group */
+    }
 }
 
 static void keep_output(struct run *run, int which, const char *data, size_t len)
@@ -217,7 +232,7 @@ int process_run_limited(const char *const argv[], const char *const envp[], cons
 {
     const int64_t timeout_ms = limit.timeout_ms;
     *result = (struct process_result){0};
-    struct run run = {{-1, -1, -1}, {-1, -1, -1}, .pidfd = -1, .input = input, .input_left = input ? strlen(input) : 0, .out_max = out_max, .result = result,
+    struct run run = {{-1, -1, -1}, {-1, -1, -1}, {-1, -1}, .pidfd = -1, .input = input, .input_left = input ? strlen(input) : 0, .out_max = out_max, .result = result,
                       .limit = limit, .started_ms = time_mono_ms()};
     int64_t deadline = run.started_ms + (timeout_ms > 0 ? timeout_ms : 0);
     int status = STATUS_OK, rc = pipes_make(&run) < 0 ? errno : spawn(&run, argv, envp);
@@ -227,6 +242,8 @@ int process_run_limited(const char *const argv[], const char *const envp[], cons
         status = error_errno(err, rc, "cannot run %s", argv[0]);
     } else {
         run.pidfd = pidfd_open(run.pid, 0);
+        if (limit.may_continue)
+            tie_to_caller(&run);
         if (!pump(&run, deadline)) {
             kill_group(&run);
             drain(&run, OUT);
@@ -236,6 +253,8 @@ int process_run_limited(const char *const argv[], const char *const envp[], cons
         }
         result->exit_code = WIFEXITED(run.wait_status) ? WEXITSTATUS(run.wait_status) : 128 + WTERMSIG(run.wait_status);
     }
+    close_fd(&run.lifeline[0]);
+    close_fd(&run.lifeline[1]);
     close_fd(&run.pidfd);
     for (int i = 0; i < PIPES; i++)
         close_fd(&run.ours[i]);

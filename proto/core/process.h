@@ -10,7 +10,8 @@ struct process_limit {
      * CPU does not count, so that a loaded host is not mistaken for a silent server. */
     int64_t cpu_grace_ms;
     /* NULL, or called at least once a second with the program's start by time_mono_ms(). If it returns false, the
-     * program is killed, and the result is STATUS_CANCELLED. */
+     * program is killed, and the result is STATUS_CANCELLED. No process of such a program's group outlives the call,
+     * or the death of the caller. */
     bool (*may_continue)(int64_t started_ms);
 };
 

@@ -362,6 +362,9 @@ static int download_files(struct download *in, const Covey__Internal__V1__Downlo
         return status;
     in->pipe = worker.ours;
     status = store_files(in, err);
+    if (status != STATUS_OK) {
+        worker__cancel(&worker, 0);
+    }
     int ended = worker__end(&worker, &answer, &why);
     json_decref(answer);
     if (ended && !status) { /* an error on this side is the cause of the helper's broken pipe */

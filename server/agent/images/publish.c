@@ -58,6 +58,9 @@ static int pack_volume(void *ud, const char *volume, struct error *err)
     if (status)
         return status;
     status = store_packed_data(in, worker.ours, err);
+    if (status != STATUS_OK) {
+        worker__cancel(&worker, 0);
+    }
     int ended = worker__end(&worker, &answer, status ? ERROR_IGNORED : err); /* the first error is the cause */
     json_decref(answer);
     if (status != STATUS_OK) {

@@ -48,6 +48,9 @@ static int store_output(struct pull *pull, struct worker *worker, struct error *
     }
     free(data);
     const bool stored = status == STATUS_OK;
+    if (!stored) {
+        worker__cancel(worker, 0);
+    }
     const int ended = worker__end(worker, &answer, stored ? err : ERROR_IGNORED);
     json_decref(answer);
     return stored ? ended : status;

@@ -21,6 +21,7 @@
 enum {
     RUN_MS_MAX = 14 * 24 * 3600 * 1000, /* a first backup under a bandwidth limit; restic ends when it is stuck */
     WATCH_MS = 250,
+    CANCEL_MS = 6000, /* the helper gives restic five seconds to remove its lock */
     RUN_ID_BYTES = 12,
     GIVE_UP_S = 3600, /* after the first attempt to remove a run's locks; any member removes stale ones */
 };
@@ -107,6 +108,9 @@ static int run_worker(struct host *host, const struct restic_job *job, json_t *i
     }
     json_t *items = json_array();
     int status = job->read != NULL ? read_data(job, worker.ours, err) : follow(host, job, worker.ours, items, err);
+    if (status != STATUS_OK) {
+        worker__cancel(&worker, CANCEL_MS);
+    }
     const int ended = worker__end(&worker, out, &failure);
     if (ended != STATUS_OK && (status == STATUS_OK || (job->read != NULL && ended != STATUS_CANCELLED))) {
         *err = failure;

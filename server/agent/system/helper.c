@@ -84,12 +84,11 @@ static int parse_response(const char *name, const char *const argv[], const stru
 static bool is_archive_command(const char *command)
 {
     static const char *const names[] = {
-        "unpack",          "pack",         "restore",        "receive",       "publish",
-        "backup",          "backup-index", "backup-stream",  "metadata",      "describe",
-        "describe-anew",   "templates",    "template-list",  "template-read", "template-write",
-        "template-remove", "send-changes", "apply-changes",  "flatten",       "volume-data",
-        "write-iso",       "digest",       "record-changes", "clone-tree",    "send-difference",
-        "backup-join"};
+        "unpack",          "pack",          "restore",        "receive",         "publish",        "backup",
+        "backup-index",    "backup-stream", "metadata",       "describe",        "describe-anew",  "templates",
+        "template-list",   "template-read", "template-write", "template-remove", "send-changes",   "apply-changes",
+        "flatten",         "volume-data",   "write-iso",      "digest",          "record-changes", "clone-tree",
+        "send-difference", "backup-join"};
     for (size_t i = 0; i < countof(names); i++)
         if (str_eq(command, names[i]))
             return true;
@@ -97,6 +96,8 @@ static bool is_archive_command(const char *command)
 }
 
 static thread_local struct rpc_call *followed_call;
+static thread_local const char *followed_file;
+static thread_local const _Atomic int64_t *followed_deadline_ms;
 
 struct rpc_call *helpers_follow(struct rpc_call *call)
 {
@@ -114,20 +115,38 @@ struct rpc_call *helpers_followed_call(void)
     return followed_call;
 }
 
-static bool is_call_open(int64_t started_ms)
+void helpers_follow_file(const char *path)
+{
+    followed_file = path;
+}
+
+void helpers_follow_deadline(const _Atomic int64_t *deadline_ms)
+{
+    followed_deadline_ms = deadline_ms;
+}
+
+static bool is_call_open(void)
 {
     return followed_call == NULL || !rpc_call_cancelled(followed_call);
 }
 
 int helpers_check_call(struct error *err)
 {
-    return is_call_open(0) ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The call was cancelled");
+    return is_call_open() ? STATUS_OK : error_set(err, STATUS_CANCELLED, "The call was cancelled");
+}
+
+static bool is_wanted(int64_t started_ms)
+{
+    return is_call_open() && (followed_file == NULL || access(followed_file, F_OK) == 0 || errno != ENOENT) &&
+           (followed_deadline_ms == NULL || time_mono_ms() < *followed_deadline_ms);
 }
 
 static bool handles_whole_volume(const char *command)
 {
-    static const char *const names[] = {"pack",   "restore", "send-changes", "apply-changes", "record-changes",
-                                        "digest", "unpack",  "disk-convert", "clone-tree",    "send-difference"};
+    static const char *const names[] = {
+        "pack",         "restore",        "send-changes", "apply-changes", "digest",       "unpack",
+        "clone-tree",   "record-changes", "backup",       "backup-stream", "backup-index", "send-difference",
+        "disk-convert", "disk-inspect",   "disk-image",   "receive",       "rsync",        "backup-join"};
     for (size_t i = 0; i < countof(names); i++) {
         if (str_eq(command, names[i])) {
             return true;
@@ -143,7 +162,7 @@ int host__helper(struct host *host, const char *command, json_t *in, int64_t tim
     const bool archives = is_archive_command(command);
     const char *argv[] = {archives ? host->archive_helper : host->helper, command, NULL};
     const struct process_limit limit = {.timeout_ms = timeout_ms,
-                                        .may_continue = handles_whole_volume(command) ? is_call_open : NULL};
+                                        .may_continue = handles_whole_volume(command) ? is_wanted : NULL};
     return host__program(archives ? "covey-archive" : "covey-instance", argv, env, in, limit, out, err);
 }
 
@@ -159,6 +178,9 @@ int host__program(const char *name, const char *const argv[], const char *const 
         return error_set(err, STATUS_INVALID_ARGUMENT, "The helper's request contains text that is not UTF-8");
     struct process_result result = {0};
     limit.timeout_ms *= host_patience;
+    if (limit.may_continue == NULL && followed_deadline_ms != NULL) {
+        limit.may_continue = is_wanted;
+    }
     int rc = host__step(&local);
     if (!rc)
         rc = process_run_limited(argv, env, input, HELPER_ANSWER_BYTES_MAX, limit, &result, &local);

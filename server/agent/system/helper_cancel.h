@@ -1,5 +1,5 @@
-/* Ends the helpers that copy or read a whole volume when the call that needs them has ended. Other helpers always run
- * to their end, because the cleanup after the failure needs them.
+/* Kills the helpers that copy or read a whole volume, with their children, when the call that needs them has ended or
+ * the daemon dies. Other helpers always run to their end, because the cleanup after the failure needs them.
  *
  *     AUTO(helpers_unfollow) struct rpc_call *followed = helpers_follow(call);
  *
@@ -8,6 +8,7 @@
 #define COVEY_SERVER_AGENT_SYSTEM_HELPER_CANCEL_H
 
 #include "proto/core/cleanup.h"
+#include <stdint.h>
 
 struct error;
 struct rpc_call;
@@ -19,5 +20,10 @@ void helpers_unfollow(struct rpc_call **followed);
 struct rpc_call *helpers_followed_call(void);
 /* Fails with CANCELLED if that call has ended. */
 int helpers_check_call(struct error *err);
+/* For work that outlives its call: the thread's helpers end when this file is removed. Borrows the path until the next
+ * call, which passes NULL. */
+void helpers_follow_file(const char *path);
+/* For worker.c: all helpers of the thread end when time_mono_ms() has reached this value. */
+void helpers_follow_deadline(const _Atomic int64_t *deadline_ms);
 
 #endif

@@ -14,6 +14,7 @@ static void *worker_main(void *ud)
 {
     struct worker *worker = ud;
     helpers_follow(worker->followed);
+    helpers_follow_deadline(&worker->deadline_ms);
     worker->status =
         worker->run(worker->host, worker->command, worker->in, HELPER_TRANSFER_MS_MAX, &worker->out, &worker->err);
     close(worker->theirs);
@@ -33,6 +34,7 @@ int worker__start_program(struct worker *worker, worker_program run, struct host
     *worker = (struct worker){
         .host = host, .run = run, .command = command, .in = in, .theirs = -1, .ours = -1, .err = ERROR_INIT};
     worker->followed = helpers_followed_call();
+    worker->deadline_ms = INT64_MAX;
     if (!in) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8");
     }
@@ -57,6 +59,11 @@ int worker__start_program(struct worker *worker, worker_program run, struct host
     close(ends[0]);
     close(ends[1]);
     return error_set(err, STATUS_RESOURCE_EXHAUSTED, "Failed to start a thread: %s", strerror(failed));
+}
+
+void worker__cancel(struct worker *worker, int64_t grace_ms)
+{
+    worker->deadline_ms = time_mono_ms() + grace_ms;
 }
 
 int worker__end(struct worker *worker, json_t **out, struct error *err)

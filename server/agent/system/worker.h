@@ -13,7 +13,8 @@ struct worker {
     worker_program run;
     const char *command;
     json_t *in, *out;
-    struct rpc_call *followed; /* see helper_cancel.h */
+    struct rpc_call *followed;   /* see helper_cancel.h */
+    _Atomic int64_t deadline_ms; /* of the helper */
     pthread_t thread;
     int theirs, ours; /* `theirs` is closed when the helper exits, which wakes a thread that waits on `ours` */
     int status;
@@ -27,6 +28,8 @@ int worker__start(struct worker *worker, struct host *host, const char *command,
 /* The same for a program other than covey-instance and covey-archive. */
 int worker__start_program(struct worker *worker, worker_program run, struct host *host, const char *command, json_t *in,
                           bool writes, struct error *err);
+/* Before worker__end(), if the caller has given up: the helper and its children are killed unless it exits in time. */
+void worker__cancel(struct worker *worker, int64_t grace_ms);
 /* Closes the caller's end and waits for the helper. Returns its error, or its response, which the caller releases. */
 int worker__end(struct worker *worker, json_t **out, struct error *err);
 /* Writes all of `data`. Returns -1 and sets errno on failure; EPIPE means that the reader has exited. */

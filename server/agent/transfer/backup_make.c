@@ -9,6 +9,7 @@
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/helper.h"
+#include "server/agent/system/helper_cancel.h"
 #include "server/agent/system/threads.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/storage/compression.h"
@@ -84,14 +85,16 @@ static int write_archive(struct backup_work *in, struct error *err)
                              optimized ? "" : request->config_path, "volumes", in->volumes, "size",
                              (json_int_t)in->host->map.size);
     free(scratch);
-    free(path);
     if (streams.header != NULL) {
         json_object_set(args, "header", streams.header);
     }
     json_t *answer = NULL;
+    helpers_follow_file(path);
     int status = args != NULL
                      ? host__helper(in->host, "backup", args, HELPER_TRANSFER_MS_MAX, &answer, err)
                      : error_set(err, STATUS_INVALID_ARGUMENT, "The index of the backup is not JSON: %s", why.text);
+    helpers_follow_file(NULL);
+    free(path);
     in->facts.omitted = streams.omitted | (unsigned)json_integer_value(json_object_get(answer, "omitted"));
     json_decref(answer);
     backup_streams__free(&streams);
