@@ -4,6 +4,7 @@
 #include "server/agent/storage/machine_volume.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/limits.h"
+#include "server/model/storage/volume_limit.h"
 #include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -229,6 +230,9 @@ static int receive_disk(struct disk_receiver *in, bool extents, int64_t bytes_mi
     const int status = extents ? receive_extents(in, err) : receive_range(in, INT64_MAX, err);
     if (status != STATUS_OK) {
         return status;
+    }
+    if (volume_limit_check("The size of the other server's disk", in->at, bytes_min, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if (ftruncate(in->fd, in->at) < 0 || (in->at < bytes_min && ftruncate(in->fd, bytes_min) < 0) ||
         fsync(in->fd) < 0) {

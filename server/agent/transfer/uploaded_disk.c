@@ -12,6 +12,7 @@
 #include "server/agent/system/limits.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/model/machines/disk_signature.h"
+#include "server/model/storage/volume_limit.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -78,10 +79,21 @@ static json_t *describe_target(const Covey__Internal__V1__UploadedDisk *disk, co
                      "part", disk->part);
 }
 
+static int check_sizes(const json_t *targets, struct error *err)
+{
+    for (size_t i = 0; i < json_array_size(targets); i++) {
+        const json_t *bytes = json_object_get(json_object_get(json_array_get(targets, i), "disk"), "bytes");
+        if (volume_limit_check("The size of the uploaded disk", json_integer_value(bytes), 0, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Takes `targets`. */
 static int convert_targets(struct host *host, const char *upload, json_t *targets, bool root, struct error *err)
 {
-    char *path = host_backup_path(host, upload, err);
+    char *path = check_sizes(targets, err) == STATUS_OK ? host_backup_path(host, upload, err) : NULL;
     if (path == NULL) {
         json_decref(targets);
         return (int)err->code;

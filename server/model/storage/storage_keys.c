@@ -10,6 +10,7 @@
 #include "server/model/keys/peer_keys.h"
 #include "server/model/schedule.h"
 #include "snapshot_pattern.h"
+#include "volume_limit.h"
 #include <ctype.h>
 #include <stdcountof.h>
 #include <stdio.h>
@@ -108,6 +109,12 @@ static bool is_not_at_start(const char *value)
     return !schedule_at_start(value);
 }
 
+static int check_default_size(const char *value, struct error *err)
+{
+    return volume_limit_check_text("volume.size", value, NULL, err);
+}
+
+static const struct value_type default_size = {VALUE_SIZE, "not a size", .check = check_default_size};
 static const struct value_type boolean = {VALUE_BOOL, "not a boolean"};
 static const struct value_type byte_size = {VALUE_SIZE, "not a size"};
 static const struct value_type number = {VALUE_INTEGER, "not a number", .max = INT64_C(1) << 32};
@@ -149,7 +156,7 @@ static const struct config_key pool_rows[] = {
     {"rsync.bwlimit", &byte_size, NULL, KEY_IGNORED,
      "Accepted but ignored, and only from an administrator's REST client.", .only = "dir btrfs lvm zfs cephfs"},
     {"rsync.compression", &boolean, NULL, KEY_IGNORED, "Accepted but ignored.", .only = "dir btrfs lvm zfs cephfs"},
-    {"volume.size", &byte_size, NULL, KEY_AT_CREATION,
+    {"volume.size", &default_size, NULL, KEY_AT_CREATION,
      "Default `size` of new volumes. Without it, volumes on block devices have 10GiB."},
     {"volume.block.filesystem", &file_system, "ext4", KEY_AT_CREATION,
      "File system of new volumes: `ext4`, `xfs` or `btrfs`.", .only = "lvm ceph"},
@@ -342,7 +349,7 @@ static const struct config_key volume_rows[] = {
      "spool."},
     {"dependent", &volume_boolean, NULL, KEY_IGNORED,
      "Accepted but ignored: the option `dependent` of the disk counts."},
-    {"size", &volume_bytes, NULL, KEY_LIVE, "Size limit of the volume."},
+    {"size", &volume_bytes, NULL, KEY_LIVE, "Size limit of the volume; at most " VOLUME_BYTES_MAX_TEXT "."},
     {"security.shifted", &volume_boolean, "false", KEY_NEXT_START,
      "Show the files to each container with that container's UID/GID map (idmapped mount), so that containers with "
      "different maps can share the volume. It cannot change while a running instance uses the volume."},

@@ -4,6 +4,7 @@
 #include "nfs.h"
 #include "proto/core/hint.h"
 #include "server/model/storage/storage_keys.h"
+#include "server/model/storage/volume_limit.h"
 #include "server/services/pools/size_limits.h"
 #include "server/services/snapshots/names.h"
 
@@ -151,6 +152,18 @@ static int check_size_has_effect(struct sql *sql, const struct check *check, str
                              settings_get(arrives ? &next->config : &check->changed, "size"), err);
 }
 
+static int check_size_limit(const struct check *check, struct error *err)
+{
+    const struct volume_admission *in = check->in;
+    const char *stored = in->is_empty ? NULL : settings_get(check->stored, "size");
+    if (volume_limit_check_text("The size of a volume", settings_get(&in->next->config, "size"), stored, err) ==
+            STATUS_OK ||
+        is_waived(in, err)) {
+        return STATUS_OK;
+    }
+    return error_field(err, "config.size");
+}
+
 static int check_validity(struct sql *sql, const struct check *check, struct error *err)
 {
     const struct volume_admission *in = check->in;
@@ -162,7 +175,8 @@ static int check_validity(struct sql *sql, const struct check *check, struct err
     if (volume_config_check(&check->changed, err) != STATUS_OK ||
         volume_config_fits(&check->changed, check->stored, check->driver, err) != STATUS_OK ||
         check_content_type(check, err) != STATUS_OK || volume_admit_nfs(sql, in, check->driver, err) != STATUS_OK ||
-        check_size_has_effect(sql, check, err) != STATUS_OK || check_keys_have_effect(check, err) != STATUS_OK) {
+        check_size_limit(check, err) != STATUS_OK || check_size_has_effect(sql, check, err) != STATUS_OK ||
+        check_keys_have_effect(check, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (volume_flag(&next->config, VOLUME_SHIFTED) && volume_flag(&next->config, VOLUME_UNMAPPED)) {

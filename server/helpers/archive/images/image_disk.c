@@ -4,6 +4,7 @@
 #include "qcow2.h"
 #include "qemu_img.h"
 #include "server/model/machines/machine_files.h"
+#include "server/model/storage/volume_limit.h"
 #include <archive_entry.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -61,6 +62,9 @@ int image_disk__unpack(int qcow2, const struct confined *rootfs, int64_t bytes_m
 {
     int64_t bytes = 0;
     if (qcow2__inspect(qcow2, &bytes, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (volume_limit_check("The size of the image's disk", bytes, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (bytes_max > 0 && bytes > bytes_max) {

@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/storage/volume_limit.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/pools/size_limits.h"
 
@@ -22,6 +23,16 @@ static int check_root_size(struct sql *sql, const struct admission *admission, c
         return STATUS_OK;
     }
     return size_limits_check_root(sql, pool, size, err);
+}
+
+static int check_root_limit(const struct admission *admission, const struct spec *former, struct error *err)
+{
+    const char *size = root_option(&admission->next->expanded, "size");
+    if ((admission->now != NULL && str_eq(size, root_option(&admission->now->expanded, "size"))) ||
+        volume_limit_check_text("The size of the root disk", size, root_option(former, "size"), err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_field(err, "devices");
 }
 
 static bool is_on(const struct settings *config, const char *key)
@@ -77,6 +88,9 @@ int effects_check(struct sql *sql, const struct admission *admission, const stru
     const struct instance *next = admission->next;
     const struct device_set changed = devices_changed(&former->devices, &next->expanded.devices, arena);
     if (networks_check_confinement(sql, next->project_id, &changed, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (check_root_limit(admission, former, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!admission->strict) {
