@@ -35,14 +35,21 @@ static bool is_record(const json_t *record)
            json_is_object(json_object_get(record, "index")) && json_array_size(json_object_get(record, "volumes")) > 0;
 }
 
+int restic_record_format(const json_t *record)
+{
+    if (json_object_get(record, "sparse") != NULL) {
+        return RESTIC_FORMAT_SPARSE;
+    }
+    return json_object_get(record, "disks") != NULL ? RESTIC_FORMAT_SEGMENTS : RESTIC_FORMAT_FILES;
+}
+
 int restic_upload_add(const char *id, const char *path, const json_t *repository, struct error *err)
 {
     json_t *record = json_load_file(path, 0, NULL);
     const json_int_t format = json_integer_value(json_object_get(record, "format"));
-    if (format != (json_object_get(record, "disks") != NULL ? RESTIC_FORMAT_SEGMENTS : RESTIC_FORMAT_FILES) ||
-        !is_record(record)) {
+    if (format != restic_record_format(record) || !is_record(record)) {
         json_decref(record);
-        return format > RESTIC_FORMAT_SEGMENTS
+        return format > RESTIC_FORMAT_SPARSE
                    ? error_set(err, STATUS_UNIMPLEMENTED, "The backup needs a later version of covey")
                    : error_set(err, STATUS_DATA_LOSS, "The record of the backup is damaged");
     }
@@ -185,6 +192,24 @@ static json_t *describe_layout(const json_t *volumes)
     return layout;
 }
 
+/* A record of version 0.5 has only the sizes of all files with their holes. The same holds for a disk whose use was not
+ * known. */
+static void add_data_bytes(const json_t *record, const json_t *last, json_t *index)
+{
+    const json_int_t volumes = (json_int_t)json_array_size(json_object_get(record, "volumes"));
+    json_int_t bytes = number_in(record, "data_bytes");
+    bool counts_holes = false;
+    if (number_in(last, "disk_bytes") > 0) {
+        bytes = number_in(last, "disk_used_bytes");
+        counts_holes = bytes == number_in(last, "disk_bytes");
+    } else if (json_object_get(record, "data_bytes") == NULL) {
+        bytes = number_in(record, "bytes") / volumes;
+        counts_holes = true;
+    }
+    json_object_set_new(index, "counts_holes", json_boolean(counts_holes));
+    json_object_set_new(index, "data_bytes", json_integer(bytes));
+}
+
 json_t *restic_upload_index(const char *id)
 {
     struct restic_upload upload;
@@ -200,11 +225,9 @@ json_t *restic_upload_index(const char *id)
         json_object_del(snapshot, "expanded_config"); /* unused, and most of a long index */
     }
     const bool is_machine = json_is_true(json_object_get(last, "machine"));
-    const json_int_t average = number_in(upload.record, "bytes") / (json_int_t)json_array_size(volumes);
     json_object_set_new(index, "layout", describe_layout(volumes));
     json_object_set_new(index, "disk_bytes", json_integer(is_machine ? number_in(last, "disk_bytes") : 0));
-    json_object_set_new(index, "data_bytes",
-                        json_integer(number_in(last, "disk_bytes") > 0 ? number_in(last, "disk_used_bytes") : average));
+    add_data_bytes(upload.record, last, index);
     restic_upload_close(&upload);
     return index;
 }

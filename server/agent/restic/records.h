@@ -5,7 +5,8 @@
  * in an archive), "bytes", "added_bytes", "flagged" (the volumes that have flags of chattr) and "volumes". Those are
  * the snapshots, oldest first, and then the instance or volume, each with "prefix", "folder", "disk", "machine",
  * "disk_bytes" and "disk_used_bytes". Format 2 adds "disks", which are stored in segments
- * (server/helpers/archive/restic/segment_plan.h). */
+ * (server/helpers/archive/restic/segment_plan.h), and format 3 instead "sparse" (sparse_files.h there). "data_bytes" is
+ * the space that the last volume's files need; version 0.5 does not write it. */
 #ifndef COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 #define COVEY_SERVER_AGENT_RESTIC_RECORDS_H
 
@@ -13,7 +14,10 @@
 #include "server/model/instances/id_ranges.h"
 #include "server/model/unchanged.h"
 
-enum { RESTIC_FORMAT_FILES = 1, RESTIC_FORMAT_SEGMENTS = 2 };
+enum { RESTIC_FORMAT_FILES = 1, RESTIC_FORMAT_SEGMENTS = 2, RESTIC_FORMAT_SPARSE = 3 };
+
+/* The format that a record with these keys has. */
+int restic_record_format(const json_t *record);
 
 /* ---- saving.c ---- */
 
@@ -57,8 +61,8 @@ struct restic_upload {
 /* Returns false if the upload is not a record. Otherwise call restic_upload_close(). */
 bool restic_upload_open(const char *id, struct restic_upload *out);
 void restic_upload_close(struct restic_upload *upload);
-/* Returns the index in the form of `covey-archive backup-index`, with the number "data_bytes", or NULL if the upload is
- * not a record. The caller releases it. */
+/* Returns the index in the form of `covey-archive backup-index`, with "data_bytes" and "counts_holes", or NULL if the
+ * upload is not a record. The caller releases it. */
 json_t *restic_upload_index(const char *id);
 /* Returns the volume with this prefix, or NULL. */
 const json_t *restic_record_volume(const json_t *record, const char *prefix);

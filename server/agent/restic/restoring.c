@@ -49,6 +49,7 @@ static int fill_from(struct host *host, const struct restic_upload *upload, cons
     }
     json_t *answer = NULL;
     json_object_set(job.in, "disks", json_object_get(upload->record, "disks"));
+    json_object_set(job.in, "sparse", json_object_get(upload->record, "sparse"));
     json_object_set_new(job.in, "privileged", json_boolean(filling->privileged));
     const int status = restic_run(host, &job, &answer, err);
     *filling->omitted |= (unsigned)json_integer_value(json_object_get(answer, "omitted"));

@@ -51,14 +51,13 @@ static int write_record(const struct restic_saving *saving, json_t *index, const
                                : error_errno(err, errno, "Failed to open the backup's record");
     }
     json_t *record =
-        json_pack("{s:i, s:O, s:O, s:O, s:O, s:s, s:o, s:O}", "format", RESTIC_FORMAT_FILES, "flagged",
-                  json_object_get(saved, "flagged"), "snapshot", json_object_get(saved, "snapshot"), "bytes",
+        json_pack("{s:O, s:O, s:O, s:O, s:O, s:s, s:o, s:O}", "data_bytes", json_object_get(saved, "data_bytes"),
+                  "flagged", json_object_get(saved, "flagged"), "snapshot", json_object_get(saved, "snapshot"), "bytes",
                   json_object_get(saved, "bytes"), "added_bytes", json_object_get(saved, "added_bytes"), "config",
                   saving->config, "volumes", describe_volumes(saving->volumes), "index", index);
-    if (json_object_get(saved, "disks") != NULL) {
-        json_object_set_new(record, "format", json_integer(RESTIC_FORMAT_SEGMENTS));
-        json_object_set(record, "disks", json_object_get(saved, "disks"));
-    }
+    json_object_set(record, "disks", json_object_get(saved, "disks")); /* unless that is absent */
+    json_object_set(record, "sparse", json_object_get(saved, "sparse"));
+    json_object_set_new(record, "format", json_integer(restic_record_format(record)));
     FILE *out = fdopen(file, "w");
     if (out == NULL) {
         core_oom();

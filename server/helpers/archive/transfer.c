@@ -70,7 +70,7 @@ static int write_bytes(struct archive *out, const char *data, size_t len, struct
     return STATUS_OK;
 }
 
-/* Writes the bytes of the file from `at` to `end`. Zeros stand for a hole (`file` -1), and for what was truncated since the file was described. */
+/* Writes the bytes of the file from `at` to `end`. Zeros stand for what was truncated since the file was described. */
 static int pack_range(struct archive *out, int file, int64_t at, int64_t end, const char *path, struct error *err)
 {
     static const char zeros[BLOCK_BYTES];
@@ -88,6 +88,13 @@ static int pack_range(struct archive *out, int file, int64_t at, int64_t end, co
     return STATUS_OK;
 }
 
+static int pack_hole(struct archive *out, struct archive_entry *entry, int64_t at, int64_t end, struct error *err)
+{
+    return helper__part_skip(out, entry, at, end) == ARCHIVE_OK
+               ? STATUS_OK
+               : error_set(err, STATUS_UNAVAILABLE, "The transfer was interrupted: %s", archive_error_string(out));
+}
+
 /* An archive takes the whole file in order and leaves its holes out by itself. One that has grown since it was looked at is taken as it was. */
 static int pack_data(struct archive *out, struct archive_entry *entry, int file, int64_t size, struct error *err)
 {
@@ -96,11 +103,11 @@ static int pack_data(struct archive *out, struct archive_entry *entry, int file,
     if (archive_entry_sparse_reset(entry) == 0)
         return pack_range(out, file, 0, size, path, err);
     while (archive_entry_sparse_next(entry, &offset, &length) == ARCHIVE_OK) {
-        if (pack_range(out, -1, done, offset, path, err) || pack_range(out, file, offset, offset + length, path, err))
+        if (pack_hole(out, entry, done, offset, err) || pack_range(out, file, offset, offset + length, path, err))
             return err->code;
         done = offset + length;
     }
-    return pack_range(out, -1, done, size, path, err);
+    return pack_hole(out, entry, done, size, err);
 }
 
 /* A large file without holes goes right into the stream. */

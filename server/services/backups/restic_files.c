@@ -224,8 +224,9 @@ static int check_call(void *ud, const struct restic_progress *progress, struct e
 static json_t *helper_request(const struct reading *in, bool itself, const char *after)
 {
     const size_t length = strlen(in->path) - (itself ? strlen(in->name) + 1 : 0);
-    return json_pack("{s:s, s:s%, s:s, s:s}", "snapshot", json_text(in->backup.record, "snapshot"), "path", in->path,
-                     length, "name", itself ? in->name : "", "after", after);
+    return json_pack("{s:s, s:s%, s:s, s:s, s:s}", "snapshot", json_text(in->backup.record, "snapshot"), "path",
+                     in->path, length, "name", itself ? in->name : "", "after", after, "sparse",
+                     json_text(in->backup.record, "sparse"));
 }
 
 /* Takes `request`. The caller releases *answer, after a failure too. */

@@ -5,13 +5,16 @@
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <sys/param.h>
 #include <unistd.h>
 
 enum {
     PART_BYTES = 256 << 10,
     STEP_BYTES = 1 << 20, /* the capacity of a pipe */
     HOLE_BYTES_MIN = 64 << 10,
-    HOLES_MAX = 32768, /* Go's tar reader accepts a list of 1 MiB */
+    SKIP_BYTES = 256 << 20, /* a confined child has little address space */
+    HOLES_MAX = 32768,      /* Go's tar reader accepts a list of 1 MiB */
 };
 
 struct part {
@@ -94,6 +97,28 @@ int helper__part_pass(struct part *part, struct archive *archive, int file, cons
     return STATUS_OK;
 }
 
+/* The writer expects the bytes of a hole, but does not read them. It completes an entry's last hole by itself, once a
+ * write has made it store the list. */
+int helper__part_skip(struct archive *archive, struct archive_entry *entry, int64_t at, int64_t end)
+{
+    static const void *zeros = MAP_FAILED;
+    if (at < end && zeros == MAP_FAILED) {
+        zeros = mmap(NULL, SKIP_BYTES, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS | MAP_NORESERVE, -1, 0);
+        if (zeros == MAP_FAILED) {
+            core_oom();
+        }
+    }
+    if (end == archive_entry_size(entry) && at < end) {
+        end = at + 1;
+    }
+    for (; at < end; at += MIN(end - at, SKIP_BYTES)) {
+        if (archive_write_data(archive, zeros, (size_t)MIN(end - at, SKIP_BYTES)) != MIN(end - at, SKIP_BYTES)) {
+            return ARCHIVE_FATAL;
+        }
+    }
+    return ARCHIVE_OK;
+}
+
 int helper__part_end(struct archive *archive, struct part *part)
 {
     const int rc = archive_write_close(archive);
@@ -167,10 +192,27 @@ int helper__part_text(int stream, const char *path, int mode, const struct buf *
     return write_entry(stream, new_entry(path, mode, (int64_t)text->len), write_text, text, err);
 }
 
+/* Returns the size from which on the file has few enough holes. */
+static int64_t smallest_listed_hole(int fd)
+{
+    size_t counts[64] = {0}, larger = 0; /* by the binary logarithm of the size */
+    for (off_t data = 0, hole = 0;
+         (hole = lseek(fd, data, SEEK_HOLE)) >= data && (data = lseek(fd, hole, SEEK_DATA)) > hole;) {
+        counts[63 - __builtin_clzll((uint64_t)(data - hole))]++;
+    }
+    for (unsigned power = 62; INT64_C(1) << power >= HOLE_BYTES_MIN; power--) {
+        larger += counts[power];
+        if (larger > HOLES_MAX) {
+            return INT64_C(2) << power;
+        }
+    }
+    return HOLE_BYTES_MIN;
+}
+
 /* Lists the parts of the file that have data. Small holes count as data, which bounds the list. */
 static void list_data(struct archive_entry *entry, int fd, int64_t size)
 {
-    const int64_t hole_bytes_min = size / HOLES_MAX > HOLE_BYTES_MIN ? size / HOLES_MAX : HOLE_BYTES_MIN;
+    const int64_t hole_bytes_min = MIN(smallest_listed_hole(fd), MAX(size / HOLES_MAX, HOLE_BYTES_MIN));
     int64_t start = 0, end = 0;
     while (end < size) {
         const off_t data = lseek(fd, end, SEEK_DATA);
@@ -187,13 +229,12 @@ static void list_data(struct archive_entry *entry, int fd, int64_t size)
     archive_entry_sparse_add_entry(entry, start, end - start);
 }
 
-/* `fd` is -1 for a hole, whose bytes the writer expects but does not read. */
 static int write_range(struct archive *archive, int fd, int64_t at, int64_t end)
 {
     static char block[PART_BYTES];
     while (at < end) {
         const size_t wanted = end - at < PART_BYTES ? (size_t)(end - at) : PART_BYTES;
-        const ssize_t n = fd >= 0 ? pread(fd, block, wanted, at) : (ssize_t)wanted;
+        const ssize_t n = pread(fd, block, wanted, at);
         if (n <= 0) {
             archive_set_error(archive, n < 0 ? errno : EIO, "%s",
                               n < 0 ? strerror(errno) : "it shrank while it was being read");
@@ -215,12 +256,13 @@ static int write_file(struct archive *archive, struct archive_entry *entry, cons
         return write_range(archive, fd, 0, archive_entry_size(entry));
     }
     while (archive_entry_sparse_next(entry, &offset, &length) == ARCHIVE_OK) {
-        if (write_range(archive, -1, done, offset) < 0 || write_range(archive, fd, offset, offset + length) < 0) {
+        if (helper__part_skip(archive, entry, done, offset) != ARCHIVE_OK ||
+            write_range(archive, fd, offset, offset + length) < 0) {
             return -1;
         }
         done = offset + length;
     }
-    return write_range(archive, -1, done, archive_entry_size(entry));
+    return helper__part_skip(archive, entry, done, archive_entry_size(entry)) == ARCHIVE_OK ? 0 : -1;
 }
 
 int helper__part_file(int stream, const char *path, int fd, int64_t size, struct error *err)

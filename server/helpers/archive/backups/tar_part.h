@@ -18,6 +18,8 @@ int helper__part_end(struct archive *archive, struct part *part);
  * the file does not support this, nothing is written and *passed is false. */
 int helper__part_pass(struct part *part, struct archive *archive, int file, const char *path, int64_t size,
                       bool *passed, struct error *err);
+/* Advances the current entry over the hole from `at` to `end`, which its sparse list has. Returns an ARCHIVE_ code. */
+int helper__part_skip(struct archive *archive, struct archive_entry *entry, int64_t at, int64_t end);
 /* Writes a part with one file that has this text. */
 int helper__part_text(int stream, const char *path, int mode, const struct buf *text, struct error *err);
 /* Writes a part with one open file, without its holes. It is an error if the file shrinks meanwhile. */

@@ -10,6 +10,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdcountof.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/param.h>
 #include <sys/wait.h>
@@ -20,15 +21,84 @@ enum {
     CHUNK_BYTES = 1 << 16,
 };
 
+/* ---- the set ---- */
+
+static int compare_ranges(const void *left, const void *right)
+{
+    const struct segment_range *a = left, *b = right;
+    return (a->first > b->first) - (a->first < b->first);
+}
+
+/* Extends the last range if the new one begins in it or right after it. Needs space for one more range. */
+static void append_range(struct disk_changes *changes, struct segment_range range)
+{
+    struct segment_range *last = changes->count > 0 ? &changes->ranges[changes->count - 1] : NULL;
+    if (last != NULL && range.first >= last->first && range.first <= last->end) {
+        last->end = MAX(last->end, range.end);
+        return;
+    }
+    changes->is_unsorted = changes->is_unsorted || (last != NULL && range.first < last->first);
+    changes->ranges[changes->count++] = range;
+}
+
+static void sort_ranges(struct disk_changes *changes)
+{
+    const size_t count = changes->count;
+    qsort(changes->ranges, count, sizeof *changes->ranges, compare_ranges);
+    changes->count = 0;
+    changes->is_unsorted = false;
+    for (size_t i = 0; i < count; i++) {
+        append_range(changes, changes->ranges[i]);
+    }
+}
+
 void disk_changes__mark(struct disk_changes *changes, uint64_t offset, uint64_t length)
 {
     if (length == 0 || offset >= changes->bytes) {
         return;
     }
-    const uint64_t last = (length > UINT64_MAX - offset ? UINT64_MAX : offset + length - 1) / SEGMENT_BYTES;
-    for (uint64_t index = offset / SEGMENT_BYTES; index <= last && index < changes->count; index++) {
-        changes->differs[index] = true;
+    if (changes->count == changes->capacity) {
+        changes->capacity = 2 * changes->capacity + 1;
+        changes->ranges = xrealloc(changes->ranges, changes->capacity * sizeof *changes->ranges);
     }
+    const uint64_t last = offset + MIN(length, changes->bytes - offset) - 1;
+    append_range(changes, (struct segment_range){offset / SEGMENT_BYTES, last / SEGMENT_BYTES + 1});
+}
+
+void disk_changes__add(struct disk_changes *changes, const struct disk_changes *other)
+{
+    for (size_t i = 0; i < other->count; i++) {
+        const struct segment_range range = other->ranges[i];
+        disk_changes__mark(changes, range.first * SEGMENT_BYTES, (range.end - range.first) * SEGMENT_BYTES);
+    }
+}
+
+struct segment_range disk_changes__next(struct disk_changes *changes, size_t index)
+{
+    if (changes == NULL) {
+        return (struct segment_range){index, SIZE_MAX};
+    }
+    if (changes->is_unsorted) {
+        sort_ranges(changes);
+    }
+    size_t low = 0, high = changes->count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (changes->ranges[middle].end <= index) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low < changes->count
+               ? (struct segment_range){MAX(index, changes->ranges[low].first), changes->ranges[low].end}
+               : (struct segment_range){SIZE_MAX, SIZE_MAX};
+}
+
+void disk_changes__free(struct disk_changes *changes)
+{
+    free(changes->ranges);
+    *changes = (struct disk_changes){0};
 }
 
 /* ---- clones of files ---- */

@@ -44,7 +44,14 @@ struct restic_mount {
     int users; /* the user namespace of an idmapped mount, or -1 */
 };
 
+/* A file in restic's root directory that is mounted over another one, if that still has this inode number. */
+struct restic_cover {
+    const char *source, *target;
+    uint64_t inode;
+};
+
 struct served_files;
+struct stat;
 
 /* One invocation. */
 struct restic_run {
@@ -55,6 +62,8 @@ struct restic_run {
     size_t mount_count;
     const struct served_files *served; /* a file system that is mounted at `served_at`, or NULL */
     const char *served_at;
+    const struct restic_cover *covers; /* from that file system */
+    size_t cover_count;
     const char *mount_point;      /* a directory on which restic may mount a FUSE file system, or NULL */
     const char *file, *file_text; /* a further file in restic's root directory, or NULL */
     const struct id_ranges *ids;  /* if set, restic reads and writes the files of a container with this map */
@@ -130,8 +139,14 @@ int restic__punch_disk(struct error *err);
 
 /* ---- restic_flags.c ---- */
 #define RESTIC_FLAGS "/backup/flags"
+/* Sees each regular file and directory of a volume. The path begins with "rootfs", and is escaped as in URLs. */
+struct restic_observer {
+    void (*visit)(void *ud, int fd, const struct stat *st, const char *path);
+    void *ud;
+};
 /* Writes the volume's list to `file` if it has any flags or privileged attributes. */
-int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err);
+int restic__list_flags(const char *volume, const char *file, struct restic_observer observer, bool *found,
+                       struct error *err);
 /* These two work on the volume in the working directory, with the list of this volume of the snapshot. The first undoes
  * the second. Without `privileged`, what only the host's root can set is added to *omitted (omissions.h). */
 int restic__clear_flags(struct restic_session *session, const char *prefix, struct error *err);

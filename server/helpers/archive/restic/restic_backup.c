@@ -2,6 +2,8 @@
  * volume's directory is stored at the path that it has in an archive, with the IDs that the container sees. */
 #include "restic_parent.h"
 
+#include "proto/core/cleanup.h"
+#include "proto/core/url.h"
 #include "segment_plan.h"
 #include "served_mount.h"
 #include "server/helpers/archive/commands.h"
@@ -9,6 +11,7 @@
 #include "server/helpers/common/portable_files.h"
 #include "server/model/machines/machine_files.h"
 #include "server/model/machines/machine_state_keys.h"
+#include "sparse_files.h"
 #include <fcntl.h>
 #include <string.h>
 #include <sys/statvfs.h>
@@ -19,6 +22,7 @@ enum {
     PARENT_DIGITS = 32,  /* with a part of the ID, restic looks in the repository, and not in its cache */
     RESERVE_PERCENT = 5, /* of a directory target's file system stay free, but at most the next number */
     RESERVE_BYTES_MAX = 256 << 20,
+    MAPPED_BYTES_MIN = 1 << 20, /* the block count of a larger file may be far from its data */
 };
 
 int helper__restic_init(const json_t *in, json_t *out, struct error *err)
@@ -40,7 +44,10 @@ struct saving {
     struct id_ranges ids;        /* of the last volume */
     struct restic_mount *mounts; /* the volumes, and then their flags if there are any */
     json_t *flagged;             /* the prefixes of those volumes, as keys */
-    bool has_listed_flags;
+    bool has_surveyed;
+    size_t surveyed;    /* the volume that is being surveyed */
+    int64_t data_bytes; /* that a restore writes for the last volume */
+    struct sparse_files sparse;
     struct restic_parent parent;
     struct segment_plan *disks; /* NULL unless the volumes have disks that are stored in segments */
     const char *previous;       /* the snapshot from which the next run takes unchanged files, or NULL */
@@ -83,28 +90,72 @@ static int mount_volumes(struct saving *saving, struct error *err)
     return STATUS_OK;
 }
 
-static int list_flags(void *ud, struct error *err)
+/* A restore leaves out holes and preallocated blocks, but writes compressed and shared data in full. */
+static int64_t measure_file(int fd, const struct stat *st)
+{
+    AUTO(sparse_map__free) struct sparse_map map = {0};
+    if (!S_ISREG(st->st_mode)) {
+        return st->st_blocks * S_BLKSIZE;
+    }
+    const bool is_mapped = st->st_size >= MAPPED_BYTES_MIN && sparse_map__find(fd, st->st_size, &map);
+    const int64_t bytes = is_mapped ? map.data_blocks * SPARSE_BLOCK_BYTES : st->st_blocks * S_BLKSIZE;
+    return bytes / (st->st_nlink > 1 ? (int64_t)st->st_nlink : 1);
+}
+
+/* A packed file could not be idmapped, and a host without FUSE can show none. */
+static void survey_file(void *ud, int fd, const struct stat *st, const char *path)
+{
+    struct saving *saving = ud;
+    struct arena *arena = &saving->session.arena;
+    const struct restic_mount *mount = &saving->mounts[saving->surveyed];
+    const json_t *volume = json_array_get(saving->volumes, saving->surveyed);
+    if (json_is_true(json_object_get(volume, "disk")) || json_is_true(json_object_get(volume, "machine"))) {
+        return;
+    }
+    if (saving->surveyed + 1 == json_array_size(saving->volumes)) {
+        saving->data_bytes += measure_file(fd, st);
+    }
+    if (sparse__is_candidate(st) && mount->users < 0 &&
+        (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
+        const char *name = arena_printf(arena, "%s/%s", mount->target, url_decode(arena, path, strlen(path)));
+        sparse_files__add(&saving->sparse, fd, st, mount->target, name, arena);
+    }
+}
+
+/* The token lasts as long as the manifest, so the packed files of the parent have the same one. */
+static void prepare_sparse_files(struct saving *saving)
+{
+    char digest[65];
+    sha256_hex(saving->parent.next.key, sizeof saving->parent.next.key, digest);
+    memcpy(saving->sparse.token, digest, SPARSE_TOKEN_DIGITS);
+    saving->sparse.is_unprivileged = saving->ids.count > 0;
+}
+
+/* Finds flags and sparse files beside the first run. The latter stop that run with ABORTED. */
+static int survey_volumes(void *ud, struct error *err)
 {
     struct saving *saving = ud;
     struct arena *arena = &saving->session.arena;
     const char *directory = arena_printf(arena, "%s/flags", helper__text(saving->session.in, "run"));
     const json_t *volume = NULL;
     size_t i = 0;
-    saving->has_listed_flags = true;
+    saving->has_surveyed = true;
+    prepare_sparse_files(saving);
     saving->mounts[json_array_size(saving->volumes)] = (struct restic_mount){directory, RESTIC_FLAGS, false, -1};
     json_array_foreach(saving->volumes, i, volume)
     {
         const char *prefix = helper__text(volume, "prefix");
         bool found = false;
-        if (restic__list_flags(helper__text(volume, "volume"), arena_printf(arena, "%s/%s", directory, prefix), &found,
-                               err) != STATUS_OK) {
+        saving->surveyed = i;
+        if (restic__list_flags(helper__text(volume, "volume"), arena_printf(arena, "%s/%s", directory, prefix),
+                               (struct restic_observer){survey_file, saving}, &found, err) != STATUS_OK) {
             return (int)err->code;
         }
         if (found) {
             json_object_set_new(saving->flagged, prefix, json_true());
         }
     }
-    return STATUS_OK;
+    return saving->sparse.count == 0 ? STATUS_OK : error_set(err, STATUS_ABORTED, "restic is reading holes");
 }
 
 /* Leaves out the host's own files, the memory of a machine, and a disk in segments. `directory` is a pattern. */
@@ -180,7 +231,7 @@ static struct restic_run describe_run(struct saving *saving, enum pass pass)
                              .ids = &saving->ids,
                              .on_output = read_status,
                              .on_error = is_vanished_file,
-                             .meanwhile = saving->has_listed_flags ? NULL : list_flags,
+                             .meanwhile = saving->has_surveyed ? NULL : survey_volumes,
                              .ud = saving};
     RESTIC_ADD(session, &run, "backup", "--json", "--no-scan", "--host", helper__text(session->in, "host"), "--tag",
                helper__text(session->in, "key"), "--tag", helper__text(session->in, "subject"), "/backup");
@@ -194,6 +245,11 @@ static struct restic_run describe_run(struct saving *saving, enum pass pass)
     if (saving->disks != NULL) {
         run.served = segment_view__files(&saving->disks->next.disks, &session->arena);
         run.served_at = SEGMENTS_DIRECTORY;
+    } else if (saving->sparse.count > 0) {
+        run.served = sparse_files__view(&saving->sparse, &session->arena);
+        run.served_at = SPARSE_DIRECTORY;
+        run.covers = saving->sparse.covers;
+        run.cover_count = saving->sparse.cover_count;
     }
     exclude_host_files(saving, &run, saving->mounts[count - 1].target, machine);
     if (count > 1) {
@@ -225,8 +281,14 @@ static int run_until_complete(struct saving *saving, enum pass pass, struct erro
         saving->has_vanished_files = false;
         saving->has_flags = run.mount_count > json_array_size(saving->volumes);
         saving->has_read_all = saving->has_read_all || saving->previous == NULL;
-        if (restic__try(&saving->session, &run, err) != STATUS_OK) {
-            return (int)err->code;
+        const int status = restic__try(&saving->session, &run, err);
+        if (run.cover_count < saving->sparse.cover_count && (status == STATUS_OK || status == STATUS_ABORTED)) {
+            *err = (struct error)ERROR_INIT;
+            attempts = 0;
+            continue;
+        }
+        if (status != STATUS_OK) {
+            return status;
         }
         if (run.exit_code == RESTIC_EXIT_INCOMPLETE && run.errors == 0 && saving->has_vanished_files) {
             return STATUS_OK;
@@ -304,7 +366,9 @@ static int scan_and_save(struct saving *saving, struct error *err)
     }
     json_object_foreach(saving->new_data, item, unused)
     {
-        restic__note_new_data(&saving->parent, item);
+        if (!sparse_files__has(&saving->sparse, item)) { /* the same content may have another map */
+            restic__note_new_data(&saving->parent, item);
+        }
     }
     return STATUS_OK;
 }
@@ -381,8 +445,8 @@ static json_t *describe_silent_changes(const struct saving *saving)
 
 /* Input: "volumes" and "size" as for `backup`, "index", "host", the tags "key" and "subject", "manifest" (the file that
  * describes the parent) and "read_all". For the last volume: its "baseline", "in_use", and "view", which is "snapshot",
- * "copy" or "in-place". Output: "snapshot", "bytes" (the size of all files), "added_bytes", "flagged" and
- * "silent_changes".
+ * "copy" or "in-place". Output: "snapshot", "bytes" (the size of all files), "added_bytes", "flagged",
+ * "silent_changes", "data_bytes" (of the last volume's files) and, with packed files, their token as "sparse".
  *
  * With "disk_id", which names the present state of the last volume, the disks are stored in segments. Further input:
  * "disk_manifest", the "state" of each volume, and that of the previous backup as "base" (disk_changes.h). Further
@@ -411,6 +475,10 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
     }
     json_object_set(out, "snapshot", json_object_get(saving.summary, "snapshot_id"));
     json_object_set(out, "bytes", json_object_get(saving.summary, "total_bytes_processed"));
+    json_object_set_new(out, "data_bytes", json_integer(saving.data_bytes));
+    if (saving.sparse.count > 0) {
+        json_object_set_new(out, "sparse", json_string(saving.sparse.token));
+    }
     json_object_set(out, "flagged", saving.flagged);
     json_object_set_new(out, "added_bytes", json_integer(saving.added_bytes));
     json_object_set_new(out, "silent_changes", describe_silent_changes(&saving));

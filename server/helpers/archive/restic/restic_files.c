@@ -1,12 +1,17 @@
 /* `restic-list` and `restic-dump`: single files in a snapshot. Both take "snapshot", "path" (of a directory in it) and
- * "name" (of an entry there), in the form of proto/core/file_name.h. */
+ * "name" (of an entry there), in the form of proto/core/file_name.h, and "sparse" (sparse_files.h). */
 #include "restic.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/file_name.h"
 #include "server/helpers/archive/commands.h"
+#include "sparse_files.h"
+#include <fcntl.h>
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
 enum {
     PAGE_BYTES = 1 << 20,
@@ -71,7 +76,25 @@ static json_t *link_target(const json_t *node)
     return value;
 }
 
-static json_t *describe(const json_t *node, const char *name)
+/* A packed file has its real size in an attribute. */
+static int64_t size_of(const json_t *node, const char *token)
+{
+    const json_t *attributes = json_object_get(node, "extended_attributes");
+    int64_t bytes = helper__number(node, "size", 0);
+    for (size_t i = 0; i < json_array_size(attributes) && *token != '\0'; i++) {
+        const char *name = helper__text(json_array_get(attributes, i), "name");
+        if (str_prefix(name, SPARSE_ATTRIBUTE) && str_eq(name + strlen(SPARSE_ATTRIBUTE), token)) {
+            size_t length = 0;
+            AUTO(free_memory)
+            uint8_t *value = base64_decode(helper__text(json_array_get(attributes, i), "value"), &length);
+            AUTO(free_memory) char *text = xasprintf("%.*s", (int)length, value != NULL ? (char *)value : "");
+            (void)parse_i64(text, 0, INT64_MAX, &bytes); /* a pull notices a wrong size */
+        }
+    }
+    return bytes;
+}
+
+static json_t *describe(const json_t *node, const char *name, const char *token)
 {
     const char *type = helper__text(node, "type");
     const int64_t mode = helper__number(node, "mode", 0);
@@ -80,7 +103,7 @@ static json_t *describe(const json_t *node, const char *name)
     const char *other = str_eq(type, "dir") ? "directory" : "other";
     return json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:s, s:o}", "name", as_text(name), "type",
                      str_eq(type, "file") || str_eq(type, "symlink") ? type : other, "size",
-                     (json_int_t)helper__number(node, "size", 0), "mode", (json_int_t)permissions, "uid",
+                     (json_int_t)size_of(node, token), "mode", (json_int_t)permissions, "uid",
                      (json_int_t)helper__number(node, "uid", 0), "gid", (json_int_t)helper__number(node, "gid", 0),
                      "modified_at", helper__text(node, "mtime"), "link_target", link_target(node));
 }
@@ -141,11 +164,34 @@ int helper__restic_list(const json_t *in, json_t *out, struct error *err)
             json_object_set(out, "next", json_object_get(json_array_get(files, json_array_size(files) - 1), "name"));
             break;
         }
-        json_array_append_new(files, describe(node, name));
+        json_array_append_new(files, describe(node, name, helper__text(in, "sparse")));
         bytes += ENTRY_BYTES + strlen(name) + strlen(helper__text(node, "linktarget"));
     }
     json_object_set_new(out, "files", files);
     return STATUS_OK;
+}
+
+/* A child unpacks restic's output. It exits if the daemon closes the stream, which then cancels the run as usual. */
+static int dump_unpacked(struct restic_session *session, struct restic_run *run, struct error *err)
+{
+    int ends[2], ended = -1;
+    const pid_t pid = pipe2(ends, O_CLOEXEC) == 0 ? fork() : -1;
+    if (pid < 0) {
+        return error_errno(err, errno, "Failed to fork");
+    }
+    if (pid == 0) {
+        close(ends[1]);
+        FILE *input = fdopen(ends[0], "r");
+        _exit(input == NULL || !sparse__unpack_stream(helper__text(session->in, "sparse"), input, session->stream));
+    }
+    close(ends[0]);
+    close(session->stream);
+    session->stream = ends[1];
+    const int status = restic__run(session, run, err);
+    close(ends[1]);
+    while (waitpid(pid, &ended, 0) < 0 && errno == EINTR) {
+    }
+    return status != STATUS_OK || ended == 0 ? status : error_set(err, STATUS_CANCELLED, "restic was interrupted");
 }
 
 /* Writes the content of a regular file to the stream. */
@@ -159,5 +205,5 @@ int helper__restic_dump(const json_t *in, json_t *out, struct error *err)
     RESTIC_ADD(&session, &run, "dump", "--json",
                restic__subtree(&session, file_name_from_text(helper__text(in, "path"))),
                arena_printf(&session.arena, "/%s", file_name_from_text(helper__text(in, "name"))));
-    return restic__run(&session, &run, err);
+    return *helper__text(in, "sparse") != '\0' ? dump_unpacked(&session, &run, err) : restic__run(&session, &run, err);
 }

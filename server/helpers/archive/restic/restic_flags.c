@@ -33,14 +33,15 @@ enum { OPEN_FLAGS = O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_NOATIME | 
 static constexpr int64_t RESTORED_SECONDS_MAX = INT64_MAX / 1000000000 - 1; /* restic counts nanoseconds in 64 bits */
 
 struct walk {
-    struct buf path;   /* of the current file, escaped */
-    FILE *list;        /* receives the lines, */
-    json_t *firsts;    /* with `list`: the first path of each special file with several names, by inode */
-    json_t *wanted;    /* unless this has the flags to set, by path */
-    bool privileged;   /* may set FILE_FLAGS_LOCKS and the attributes */
-    bool removes;      /* the attributes of the lines are removed instead */
-    unsigned omitted;  /* see omissions.h */
-    struct error line; /* the first failure of a line */
+    struct buf path;                 /* of the current file, escaped */
+    FILE *list;                      /* receives the lines, */
+    json_t *firsts;                  /* with `list`: the first path of each special file with several names, by inode */
+    json_t *wanted;                  /* unless this has the flags to set, by path */
+    bool privileged;                 /* may set FILE_FLAGS_LOCKS and the attributes */
+    bool removes;                    /* the attributes of the lines are removed instead */
+    unsigned omitted;                /* see omissions.h */
+    struct error line;               /* the first failure of a line */
+    struct restic_observer observer; /* with `list` */
 };
 
 /* ---- the walk ---- */
@@ -155,6 +156,7 @@ static int list_file(const struct walk *walk, int fd, struct error *err)
     struct stat st;
     if (fstat(fd, &st) == 0) {
         list_time(walk, &st);
+        walk->observer.visit(walk->observer.ud, fd, &st, walk->path.data);
     }
     if (flags != 0) {
         (void)fprintf(walk->list, "%u %s\n", flags, walk->path.data); /* a failure stays in the FILE */
@@ -219,9 +221,10 @@ static int walk_volume(struct walk *walk, const char *volume, struct error *err)
 
 /* ---- saving ---- */
 
-static int write_list(const char *volume, const char *file, bool *found, struct error *err)
+static int write_list(const char *volume, const char *file, struct restic_observer observer, bool *found,
+                      struct error *err)
 {
-    struct walk walk = {.list = fopen(file, "we")};
+    struct walk walk = {.list = fopen(file, "we"), .observer = observer};
     if (walk.list == NULL) {
         return error_errno(err, errno, "Failed to create %s", file);
     }
@@ -236,7 +239,8 @@ static int write_list(const char *volume, const char *file, bool *found, struct 
     return status;
 }
 
-int restic__list_flags(const char *volume, const char *file, bool *found, struct error *err)
+int restic__list_flags(const char *volume, const char *file, struct restic_observer observer, bool *found,
+                       struct error *err)
 {
     char *directory = xasprintf("%.*s", (int)(strrchr(file, '/') - file), file);
     const int status = dir_make(directory, 0700, err);
@@ -244,7 +248,7 @@ int restic__list_flags(const char *volume, const char *file, bool *found, struct
     if (status != STATUS_OK) {
         return status;
     }
-    return write_list(volume, file, found, err);
+    return write_list(volume, file, observer, found, err);
 }
 
 /* ---- restoring ---- */

@@ -11,6 +11,7 @@
 #include "server/model/instances/oci_rules.h"
 #include "server/model/machines/machine_files.h"
 #include "server/model/storage/omissions.h"
+#include "sparse_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <fts.h>
@@ -26,6 +27,7 @@ struct restoring {
     struct restic_session session;
     const char *prefix, *base; /* in the snapshot; `base` is "" if the directory is empty */
     const char *target;
+    const char *token;   /* of the packed files, or "" */
     int directory, tree; /* the target, and a mount of it */
     struct id_ranges ids;
     int64_t disk_bytes; /* 0 unless the volume has a disk */
@@ -73,6 +75,9 @@ static void add_filters(struct restoring *in, struct restic_run *run)
     }
     if (in->has_segments) {
         RESTIC_ADD(session, run, "--include=!/" DISK); /* or an update would delete it */
+    }
+    if (*in->token != '\0') {
+        RESTIC_ADD(session, run, arena_printf(&session->arena, "--exclude-xattr=" SPARSE_ATTRIBUTE "%s", in->token));
     }
     if (in->ids.count > 0) {
         RESTIC_ADD(session, run, "--exclude-xattr=trusted.*", "--exclude-xattr=security.*",
@@ -225,8 +230,11 @@ static int restore_volume(struct restoring *in, struct error *err)
     }
     in->selection.all = in->selection.all || !updates;
     if (enter_volume(in, err) != STATUS_OK ||
-        (has_flags(in, in->base) && restic__clear_flags(&in->session, in->base, err) != STATUS_OK) ||
-        (updates && restic__compare(&in->session, in->base, in->prefix, &in->selection, err) != STATUS_OK) ||
+        (has_flags(in, in->base) && restic__clear_flags(&in->session, in->base, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    json_t *clones = updates && *in->token != '\0' ? sparse__keep_clones() : NULL;
+    if ((updates && restic__compare(&in->session, in->base, in->prefix, &in->selection, err) != STATUS_OK) ||
         (updates_disk && restic__resize_disk(in->disk_bytes, err) != STATUS_OK) ||
         ((in->selection.all || in->selection.count > 0) && restore_files(in, err) != STATUS_OK) ||
         visit_entries(in, check_entry, err) != STATUS_OK) {
@@ -234,6 +242,9 @@ static int restore_volume(struct restoring *in, struct error *err)
     }
     if (access("rootfs", F_OK) < 0) {
         return error_set(err, STATUS_DATA_LOSS, "The backup lacks %s", in->prefix);
+    }
+    if (*in->token != '\0') {
+        return sparse__unpack_volume(in->token, clones, err);
     }
     if (in->has_segments) {
         return restore_segments(in, err);
@@ -245,6 +256,7 @@ static int prepare(const json_t *in, const json_t *volume, struct restoring *out
 {
     out->prefix = helper__text(volume, "prefix");
     out->base = helper__text(volume, "base");
+    out->token = helper__text(in, "sparse");
     out->target = helper__text(volume, "volume");
     out->disk_bytes = helper__number(volume, "disk_bytes", 0);
     out->has_segments = json_object_get(json_object_get(in, "disks"), out->prefix) != NULL;
@@ -256,8 +268,8 @@ static int prepare(const json_t *in, const json_t *volume, struct restoring *out
 }
 
 /* Input: "snapshot", "prefix" (of the volume in it), "volume" (the directory), "base" (the prefix of what that has
- * now), "flagged", "disks", "privileged" (as for `restore`), "ids", "disk_bytes" and "only_disk" (of a machine, for a
- * block volume). Output: "omitted". */
+ * now), "flagged", "disks", "sparse", "privileged" (as for `restore`), "ids", "disk_bytes" and "only_disk" (of a
+ * machine, for a block volume). Output: "omitted". */
 int helper__restic_restore(const json_t *in, json_t *out, struct error *err)
 {
     struct confined to = helper__map(in, err);

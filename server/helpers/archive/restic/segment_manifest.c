@@ -7,13 +7,33 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { MANIFEST_FORMAT = 1, CHECKSUM_SIZE = 65 };
+enum { NARROW_FORMAT = 1, MANIFEST_FORMAT = 2, CHECKSUM_SIZE = 65 };
 
 struct header {
     uint64_t format, run, disk_count;
     struct unchanged_baseline baseline;
     uint8_t key[SEGMENT_KEY_BYTES];
 };
+
+struct narrow_segment { /* as version 0.5 stores it */
+    uint32_t index, flags;
+    uint64_t stamp;
+    uint8_t hash[SEGMENT_HASH_BYTES];
+};
+
+/* Returns the number of bytes that it has read. */
+static size_t read_segment(const char *at, uint64_t format, struct segment *out)
+{
+    struct narrow_segment narrow;
+    if (format == MANIFEST_FORMAT) {
+        memcpy(out, at, sizeof *out);
+        return sizeof *out;
+    }
+    memcpy(&narrow, at, sizeof narrow);
+    *out = (struct segment){.index = narrow.index, .flags = narrow.flags, .stamp = narrow.stamp};
+    memcpy(out->hash, narrow.hash, sizeof out->hash);
+    return sizeof narrow;
+}
 
 static bool has_checksum(const struct buf *file)
 {
@@ -34,7 +54,7 @@ void segment_manifest__read(const char *path, struct arena *arena, struct disk_m
         return;
     }
     memcpy(&header, file.data, sizeof header);
-    if (header.format != MANIFEST_FORMAT) {
+    if (header.format != MANIFEST_FORMAT && header.format != NARROW_FORMAT) {
         return;
     }
     *out = (struct disk_manifest){.run = header.run,
@@ -47,12 +67,13 @@ void segment_manifest__read(const char *path, struct arena *arena, struct disk_m
     for (size_t i = 0; i < header.disk_count; i++) {
         struct disk_facts *facts = &out->facts[i];
         memcpy(facts, at, sizeof *facts);
-        const size_t bytes = facts->segment_count * sizeof(struct segment);
-        out->disks.items[i] = (struct segmented_disk){.bytes = facts->bytes,
-                                                      .segments = arena_memdup(arena, at + sizeof *facts, bytes),
-                                                      .count = facts->segment_count,
-                                                      .fd = -1};
-        at += sizeof *facts + bytes;
+        at += sizeof *facts;
+        struct segment *segments = arena_alloc(arena, (facts->segment_count + 1) * sizeof *segments);
+        for (size_t k = 0; k < facts->segment_count; k++) {
+            at += read_segment(at, header.format, &segments[k]);
+        }
+        out->disks.items[i] = (struct segmented_disk){
+            .bytes = facts->bytes, .segments = segments, .count = facts->segment_count, .fd = -1};
     }
 }
 

@@ -68,26 +68,29 @@ static int open_disk(struct segment_plan *plan, size_t i, struct error *err)
     return STATUS_OK;
 }
 
-/* Asked in the order of the segments. *next_data begins with -1. A disk that cannot tell has data. */
-static bool has_data(const struct segmented_disk *disk, size_t index, int64_t *next_data)
+/* Finds the segments of a disk that have data. Asked in their order. */
+struct data_cursor {
+    const struct segmented_disk *disk;
+    size_t found;
+    bool has_searched;
+};
+
+/* Returns the first such segment from `index` on, or SIZE_MAX. A disk that cannot tell has data. */
+static size_t next_data(struct data_cursor *cursor, size_t index)
 {
-    const int64_t start = (int64_t)index * SEGMENT_BYTES;
-    if (*next_data < start) {
-        *next_data = lseek(disk->fd, start, SEEK_DATA);
+    if (index >= segments__count(cursor->disk->bytes)) {
+        return SIZE_MAX;
     }
-    if (*next_data < 0) {
-        *next_data = errno == ENXIO ? INT64_MAX : start;
+    if (!cursor->has_searched || cursor->found < index) {
+        const off_t data = lseek(cursor->disk->fd, (off_t)index * SEGMENT_BYTES, SEEK_DATA);
+        const size_t otherwise = errno == ENXIO ? SIZE_MAX : index;
+        cursor->found = data >= 0 ? (size_t)(data / SEGMENT_BYTES) : otherwise;
+        cursor->has_searched = true;
     }
-    return *next_data < start + SEGMENT_BYTES;
+    return cursor->found;
 }
 
 /* ---- evidence ---- */
-
-static struct disk_changes no_changes(const struct segment_plan *plan, int64_t bytes)
-{
-    const size_t count = segments__count(bytes);
-    return (struct disk_changes){arena_alloc(&plan->session->arena, count + 1), count, (uint64_t)bytes};
-}
 
 /* The segment in which the smaller disk ends has two lengths. */
 static void mark_resized(struct disk_changes *changes, int64_t bytes, int64_t other_bytes)
@@ -107,7 +110,7 @@ static bool find_volume_changes(const struct segment_plan *plan, struct disk_cha
         return false;
     }
     const struct disk_facts *old = &plan->old.facts[last_of(&plan->old)];
-    *out = no_changes(plan, MAX(old->bytes, next->bytes));
+    out->bytes = (uint64_t)MAX(old->bytes, next->bytes);
     mark_resized(out, old->bytes, next->bytes);
     if (base != NULL && str_eq(helper__text(base, "id"), old->identity)) {
         return disk_changes__find(plan->session, base, state_at(plan, last), out);
@@ -134,7 +137,7 @@ static bool find_snapshot_changes(const struct segment_plan *plan, size_t i, con
 {
     const ssize_t at = find_old_snapshot(plan, i);
     const char *former_base = at >= 0 ? plan->old.facts[at].base_identity : "";
-    *out = no_changes(plan, plan->next.facts[i].bytes);
+    out->bytes = (uint64_t)plan->next.facts[i].bytes;
     mark_resized(out, plan->next.facts[i].bytes, plan->next.facts[i + 1].bytes);
     if (at < 0) {
         return disk_changes__find(plan->session, state_at(plan, i), state_at(plan, i + 1), out);
@@ -147,9 +150,12 @@ static bool find_snapshot_changes(const struct segment_plan *plan, size_t i, con
     if (!follows_volume && !str_eq(former_base, plan->next.facts[i + 1].identity)) {
         return disk_changes__find(plan->session, state_at(plan, i), state_at(plan, i + 1), out);
     }
-    for (size_t index = 0; index < out->count; index++) {
-        out->differs[index] = out->differs[index] || segments__find(&plan->old.disks.items[at], index) != NULL ||
-                              (follows_volume && index < volume_changes->count && volume_changes->differs[index]);
+    const struct segmented_disk *old = &plan->old.disks.items[at];
+    for (size_t k = 0; k < old->count; k++) {
+        disk_changes__mark(out, old->segments[k].index * SEGMENT_BYTES, SEGMENT_BYTES);
+    }
+    if (follows_volume) {
+        disk_changes__add(out, volume_changes);
     }
     return true;
 }
@@ -163,50 +169,79 @@ static void keep_segment(struct segment_plan *plan, struct segmented_disk *disk,
 }
 
 /* `changes` is NULL without evidence. */
-static void list_volume(struct segment_plan *plan, const struct disk_changes *changes)
+static void list_volume(struct segment_plan *plan, struct disk_changes *changes)
 {
     struct segmented_disk *disk = &plan->next.disks.items[last_of(&plan->next)];
-    int64_t next_data = -1;
-    for (size_t index = 0; index < segments__count(disk->bytes); index++) {
-        if (changes != NULL && !changes->differs[index]) {
-            const struct segment *old = segments__find(&plan->old.disks.items[last_of(&plan->old)], index);
-            if (old != NULL) {
-                keep_segment(plan, disk, old);
-            }
-        } else if (has_data(disk, index, &next_data)) {
-            segments__append(disk, (struct segment){.index = (uint32_t)index, .stamp = plan->stamp});
+    const struct segmented_disk *old = changes != NULL ? &plan->old.disks.items[last_of(&plan->old)] : NULL;
+    const size_t count = segments__count(disk->bytes);
+    struct data_cursor data = {.disk = disk};
+    for (size_t index = 0; index < count;) {
+        const struct segment_range changed = disk_changes__next(changes, index);
+        for (size_t kept = segments__next(old, index); kept < MIN(changed.first, count);
+             kept = segments__next(old, kept + 1)) {
+            keep_segment(plan, disk, segments__find(old, kept));
         }
+        for (index = changed.first; index < changed.end && next_data(&data, index) < MIN(changed.end, count); index++) {
+            index = data.found;
+            segments__append(disk, (struct segment){.index = index, .stamp = plan->stamp});
+        }
+        index = changed.end;
     }
 }
 
-/* With `changes`, the snapshot has only the segments in which it differs from the next disk. */
-static void list_snapshot(struct segment_plan *plan, size_t i, const struct disk_changes *changes)
+struct snapshot_listing {
+    struct segmented_disk *disk;
+    const struct segmented_disk *old; /* in the previous backup, or NULL */
+    bool was_whole;
+    struct data_cursor data;
+};
+
+/* Returns the first segment from `index` on in which the snapshot or its base may have data. */
+static size_t next_candidate(struct snapshot_listing *in, size_t index)
+{
+    const size_t of_old = segments__next(in->old, index), of_base = segments__next(in->disk->base, index);
+    const size_t of_disk = in->was_whole ? SIZE_MAX : next_data(&in->data, index);
+    return MIN(of_disk, MIN(of_old, of_base));
+}
+
+/* A hole needs an entry only to hide the data of the base. */
+static void list_candidate(struct segment_plan *plan, struct snapshot_listing *in, size_t index)
+{
+    const struct segment *old = in->old != NULL ? segments__find(in->old, index) : NULL;
+    if (old != NULL && (old->flags & SEGMENT_ZERO) == 0) {
+        keep_segment(plan, in->disk, old);
+    } else if (old == NULL && !in->was_whole && next_data(&in->data, index) == index) {
+        segments__append(in->disk, (struct segment){.index = index, .stamp = plan->stamp});
+    } else if (segments__source(in->disk->base, index) != NULL) {
+        segments__append(in->disk, (struct segment){.index = index, .flags = SEGMENT_ZERO});
+    }
+}
+
+/* With `changes`, the snapshot has only the segments in which it differs from the next disk, which has its list. */
+static void list_snapshot(struct segment_plan *plan, size_t i, struct disk_changes *changes)
 {
     struct segmented_disk *disk = &plan->next.disks.items[i];
     const ssize_t at = find_old_snapshot(plan, i);
-    const bool was_whole = at >= 0 && *plan->old.facts[at].base_identity == '\0';
-    int64_t next_data = -1;
+    const size_t count = segments__count(disk->bytes);
+    struct snapshot_listing in = {.disk = disk,
+                                  .old = at >= 0 ? &plan->old.disks.items[at] : NULL,
+                                  .was_whole = at >= 0 && *plan->old.facts[at].base_identity == '\0',
+                                  .data.disk = disk};
     disk->base = changes != NULL ? disk + 1 : NULL;
     snprintf(plan->next.facts[i].base_identity, DISK_IDENTITY_SIZE, "%.*s", DISK_IDENTITY_SIZE - 1,
              changes != NULL ? plan->next.facts[i + 1].identity : "");
-    for (size_t index = 0; index < segments__count(disk->bytes); index++) {
-        const struct segment *old = at >= 0 ? segments__find(&plan->old.disks.items[at], index) : NULL;
-        if (changes != NULL && !changes->differs[index]) {
-            continue;
-        }
-        if (old != NULL && (old->flags & SEGMENT_ZERO) == 0) {
-            keep_segment(plan, disk, old);
-        } else if (old == NULL && !was_whole && has_data(disk, index, &next_data)) {
-            segments__append(disk, (struct segment){.index = (uint32_t)index, .stamp = plan->stamp});
-        } else if (changes != NULL) {
-            segments__append(disk, (struct segment){.index = (uint32_t)index, .flags = SEGMENT_ZERO});
+    for (size_t index = 0; index < count;) {
+        const struct segment_range changed = disk_changes__next(changes, index);
+        index = next_candidate(&in, changed.first);
+        if (index < MIN(changed.end, count)) {
+            list_candidate(plan, &in, index++);
         }
     }
 }
 
 static void list_segments(struct segment_plan *plan, bool trusts_pool)
 {
-    struct disk_changes of_volume = {0}, of_snapshot = {0};
+    AUTO(disk_changes__free) struct disk_changes of_volume = {0};
     const bool is_known = trusts_pool && find_volume_changes(plan, &of_volume);
     random_bytes(&plan->stamp, sizeof plan->stamp);
     plan->stamp >>= 2U; /* an inode number that JSON can hold */
@@ -216,7 +251,8 @@ static void list_segments(struct segment_plan *plan, bool trusts_pool)
         plan->next.disks.items[i].count = 0;
     }
     list_volume(plan, is_known ? &of_volume : NULL);
-    for (size_t i = 0; i < last_of(&plan->next); i++) {
+    for (size_t i = last_of(&plan->next); i-- > 0;) {
+        AUTO(disk_changes__free) struct disk_changes of_snapshot = {0};
         const bool has_base = trusts_pool && find_snapshot_changes(plan, i, is_known ? &of_volume : NULL, &of_snapshot);
         list_snapshot(plan, i, has_base ? &of_snapshot : NULL);
     }
@@ -283,16 +319,20 @@ static int check_disk(struct segment_plan *plan, struct segmented_disk *disk, st
 {
     const bool checks_all = json_is_true(json_object_get(plan->session->in, "read_all"));
     AUTO(free_memory) char *data = xmalloc(SEGMENT_BYTES);
-    int64_t next_data = -1;
-    for (size_t index = checks_all ? 0 : plan->next.run % UNCHANGED_TURNS;
-         index < segments__count(disk->bytes) && plan->changed == NULL; index += checks_all ? 1 : UNCHANGED_TURNS) {
+    const size_t turns = checks_all ? 1 : UNCHANGED_TURNS, turn = plan->next.run % turns;
+    struct data_cursor cursor = {.disk = disk};
+    for (size_t index = turn; index < segments__count(disk->bytes) && plan->changed == NULL;) {
         if (restic__check_wanted(plan->session, err) != STATUS_OK) {
             return (int)err->code;
         }
-        const bool is_hole = segments__source(disk, index) == NULL && !has_data(disk, index, &next_data);
-        if (!is_hole && !check_segment(plan, disk, index, data)) {
+        size_t next = index + 1;
+        if (segments__source(disk, index) == NULL && next_data(&cursor, index) != index) {
+            const size_t listed = segments__next(disk, next);
+            next = MIN(MIN(listed, cursor.found), segments__count(disk->bytes));
+        } else if (!check_segment(plan, disk, index, data)) {
             plan->changed = describe_segment(plan, disk, index);
         }
+        index = turn + roundup(next - turn, turns);
     }
     return STATUS_OK;
 }

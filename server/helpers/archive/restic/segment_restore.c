@@ -47,7 +47,7 @@ static void add_file(struct listing *listing, const char *path, int64_t bytes)
     const char *name = path + strlen(SEGMENTS_DIRECTORY "/");
     struct segmented_disk *disk = find_disk(listing->disks, name, strcspn(name, "/"));
     int64_t index = 0;
-    if (parse_i64(strrchr(path, '/') + 1, 0, INT32_MAX, &index) < 0) {
+    if (parse_i64(strrchr(path, '/') + 1, 0, INT64_MAX, &index) < 0) {
         return; /* `size` or `base` */
     }
     if (disk == NULL || (size_t)index >= segments__count(disk->bytes) ||
@@ -55,7 +55,7 @@ static void add_file(struct listing *listing, const char *path, int64_t bytes)
         listing->is_wrong = true;
         return;
     }
-    segments__append(disk, (struct segment){.index = (uint32_t)index, .flags = bytes == 0 ? SEGMENT_ZERO : 0});
+    segments__append(disk, (struct segment){.index = (size_t)index, .flags = bytes == 0 ? SEGMENT_ZERO : 0});
 }
 
 static void read_node(void *ud, const char *line)
@@ -156,13 +156,20 @@ static int plan_segment(struct disk_restore *in, size_t index, struct error *err
     return STATUS_OK;
 }
 
+static size_t next_listed(const struct disk_restore *in, size_t index)
+{
+    const size_t of_disk = segments__next(in->disk, index), of_base = segments__next(in->base, index);
+    return of_disk < of_base ? of_disk : of_base;
+}
+
 static int plan_restore(struct disk_restore *in, struct error *err)
 {
     if (lseek(in->fd, 0, SEEK_END) != in->disk->bytes && ftruncate(in->fd, in->disk->bytes) < 0) {
         return error_errno(err, errno, "Failed to resize the disk");
     }
     in->is_needed = arena_alloc(&in->session->arena, in->disks.count * sizeof *in->is_needed);
-    for (size_t index = 0; index < segments__count(in->disk->bytes); index++) {
+    for (size_t index = next_listed(in, 0); index < segments__count(in->disk->bytes);
+         index = next_listed(in, index + 1)) {
         if (plan_segment(in, index, err) != STATUS_OK) {
             return (int)err->code;
         }

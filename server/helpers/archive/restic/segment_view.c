@@ -21,7 +21,7 @@ enum {
     WRITEBACK_BYTES = 256 << 20,
     NAME_SIZE = 32,
     KIND_BITS = 4,
-    NUMBER_BITS = 32,
+    NUMBER_BITS = 41, /* enough for the largest file */
 };
 
 enum node_kind { NODE_NONE, NODE_ROOT = FUSE_ROOT_ID, NODE_DISK, NODE_SIZE, NODE_BASE, NODE_GROUP, NODE_SEGMENT };
@@ -41,8 +41,8 @@ static fuse_ino_t id_of(struct node node)
 
 static struct node node_of(fuse_ino_t id)
 {
-    return (struct node){(enum node_kind)(id & ((1U << KIND_BITS) - 1)), (uint32_t)(id >> KIND_BITS),
-                         id >> (KIND_BITS + NUMBER_BITS)};
+    return (struct node){(enum node_kind)(id & ((1U << KIND_BITS) - 1)),
+                         (id >> KIND_BITS) & ((UINT64_C(1) << NUMBER_BITS) - 1), id >> (KIND_BITS + NUMBER_BITS)};
 }
 
 static struct segmented_disks *disks_of(fuse_req_t request)
@@ -158,11 +158,11 @@ static struct node find_entry(fuse_req_t request, struct node directory, const c
     const struct segmented_disk *disk = disk_of(request, directory);
     char buffer[NAME_SIZE];
     int64_t number = 0;
-    if (directory.kind != NODE_ROOT && parse_i64(name, 0, UINT32_MAX, &number) == 0) {
+    if (directory.kind != NODE_ROOT && parse_i64(name, 0, INT64_MAX / SEGMENT_BYTES, &number) == 0) {
         const size_t group = directory.kind == NODE_GROUP ? directory.number : (size_t)number;
         const size_t at = segments__seek(disk, directory.kind == NODE_GROUP ? (size_t)number : group * GROUP_SEGMENTS);
         const bool exists = at < disk->count && disk->segments[at].index / GROUP_SEGMENTS == group &&
-                            (directory.kind != NODE_GROUP || disk->segments[at].index == number);
+                            (directory.kind != NODE_GROUP || disk->segments[at].index == (size_t)number);
         const enum node_kind kind = directory.kind == NODE_GROUP ? NODE_SEGMENT : NODE_GROUP;
         return (struct node){exists ? kind : NODE_NONE, (size_t)number, directory.disk};
     }
@@ -382,7 +382,7 @@ static void on_create(fuse_req_t request, fuse_ino_t parent, const char *name, m
         fuse_reply_err(request, EINVAL);
         return;
     }
-    segments__find(disk_of(request, node), node.number)->flags &= ~(uint32_t)SEGMENT_MISSING;
+    segments__find(disk_of(request, node), node.number)->flags &= ~(uint64_t)SEGMENT_MISSING;
     const struct fuse_entry_param entry = describe_entry(request, node);
     info->direct_io = true;
     fuse_reply_create(request, &entry, info);

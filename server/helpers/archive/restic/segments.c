@@ -11,7 +11,7 @@
 
 size_t segments__count(int64_t bytes)
 {
-    return (size_t)((bytes + SEGMENT_BYTES - 1) / SEGMENT_BYTES);
+    return (size_t)(bytes / SEGMENT_BYTES + (bytes % SEGMENT_BYTES > 0));
 }
 
 size_t segments__length(const struct segmented_disk *disk, size_t index)
@@ -56,6 +56,18 @@ struct segmented_disk *segments__source(struct segmented_disk *disk, size_t inde
         }
     }
     return NULL;
+}
+
+size_t segments__next(const struct segmented_disk *disk, size_t index)
+{
+    size_t next = SIZE_MAX;
+    for (; disk != NULL && next != index; disk = disk->base) {
+        const size_t at = segments__seek(disk, index);
+        if (at < disk->count) {
+            next = MIN(next, disk->segments[at].index);
+        }
+    }
+    return next;
 }
 
 void segments__append(struct segmented_disk *disk, struct segment segment)

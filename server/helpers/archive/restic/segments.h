@@ -28,7 +28,7 @@ enum segment_flag {
 };
 
 struct segment { /* stored in manifests */
-    uint32_t index, flags;
+    uint64_t index, flags;
     /* restic sees it in the inode number. One stamp never stands for two contents of a segment. */
     uint64_t stamp;
     uint8_t hash[SEGMENT_HASH_BYTES];
@@ -63,6 +63,8 @@ size_t segments__seek(const struct segmented_disk *disk, size_t index);
 struct segment *segments__find(const struct segmented_disk *disk, size_t index);
 /* Returns the disk, this one or a base, that has the segment's data. NULL if the segment has only zeros. */
 struct segmented_disk *segments__source(struct segmented_disk *disk, size_t index);
+/* Returns the first index from this one on that the disk or a base lists, or SIZE_MAX. `disk` may be NULL. */
+size_t segments__next(const struct segmented_disk *disk, size_t index);
 void segments__append(struct segmented_disk *disk, struct segment segment);
 /* Moves the lists into memory that children share. Nothing can be appended afterwards. */
 void segments__share(struct segmented_disks *disks);

@@ -1,0 +1,254 @@
+/* The file system that shows restic the packed forms of sparse files. Each of its files has a number as its name, and
+ * is mounted over the real file. It has that file's metadata, so restic skips it whenever it would skip the real one.
+ * See sparse_files.h. The operations run in the threads of a child, and change nothing. */
+#include "sparse_files.h"
+
+#include "proto/core/cleanup.h"
+#include "proto/core/fnv.h"
+#include "served_mount.h"
+#include <fcntl.h>
+#include <linux/limits.h>
+#include <string.h>
+#include <sys/param.h>
+#include <sys/resource.h>
+#include <sys/xattr.h>
+
+enum {
+    FIRST_ID = FUSE_ROOT_ID + 1,
+    CACHE_S = 3600,
+    COVERS_MAX = 10000, /* each is a mount; restic reads further files with their holes */
+    SPARE_DESCRIPTORS = 1000,
+};
+
+struct sparse_file {
+    int fd;
+    const char *volume;
+    struct stat real, shown; /* from before the map was found, so that a later write changes the times */
+    struct sparse_map map;
+    struct buf head;
+};
+
+/* ---- the list ---- */
+
+/* Leaves enough descriptors for the walk and for restic's start. */
+static int keep_descriptor(int fd)
+{
+    struct rlimit limit = {0};
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < limit.rlim_max) {
+        limit.rlim_cur = limit.rlim_max;
+        (void)setrlimit(RLIMIT_NOFILE, &limit); /* fewer files are packed */
+    }
+    return fcntl(fd, F_DUPFD_CLOEXEC, SPARE_DESCRIPTORS);
+}
+
+/* All packed files have one device number. restic must not take those of different volumes or subvolumes for links. */
+static struct stat describe_packed(const struct sparse_file *file, const char *path)
+{
+    struct stat st = file->real;
+    st.st_size = (off_t)file->head.len + file->map.data_blocks * SPARSE_BLOCK_BYTES;
+    if (st.st_nlink > 1) {
+        st.st_ino ^= fnv64(FNV64_BASIS, path, strlen(path)) >> 2U;
+    }
+    return st;
+}
+
+static bool add_file(struct sparse_files *files, int fd, const struct stat *st, const char *volume, const char *path,
+                     struct arena *arena)
+{
+    struct sparse_file file = {.fd = -1, .volume = volume, .real = *st};
+    if (sparse_map__find(fd, st->st_size, &file.map) && sparse__is_worth_packing(&file.map)) {
+        file.fd = keep_descriptor(fd);
+    }
+    if (file.fd < 0) {
+        sparse_map__free(&file.map);
+        return false;
+    }
+    sparse_map__format(&file.map, files->token, &file.head);
+    file.shown = describe_packed(&file, path);
+    files->items = arena_grow(arena, files->items, files->count, sizeof file);
+    files->items[files->count++] = file;
+    return true;
+}
+
+/* Returns the number of the file that this is another name of, or else the next number. */
+static size_t find_link(const struct sparse_files *files, const struct stat *st, const char *volume)
+{
+    for (size_t i = 0; i < files->count && st->st_nlink > 1; i++) {
+        const struct sparse_file *file = &files->items[i];
+        if (file->real.st_ino == st->st_ino && file->real.st_dev == st->st_dev && str_eq(file->volume, volume)) {
+            return i;
+        }
+    }
+    return files->count;
+}
+
+void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *volume, const char *path,
+                       struct arena *arena)
+{
+    const size_t number = find_link(files, st, volume);
+    if (number == files->count && (files->cover_count >= COVERS_MAX || !add_file(files, fd, st, volume, path, arena))) {
+        return;
+    }
+    files->covers = arena_grow(arena, files->covers, files->cover_count, sizeof *files->covers);
+    files->covers[files->cover_count++] =
+        (struct restic_cover){arena_printf(arena, SPARSE_DIRECTORY "/%zu", number), path, st->st_ino};
+}
+
+bool sparse_files__has(const struct sparse_files *files, const char *path)
+{
+    for (size_t i = 0; i < files->cover_count; i++) {
+        if (str_eq(files->covers[i].target, path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- metadata ---- */
+
+static const struct sparse_files *files_of(fuse_req_t request)
+{
+    return fuse_req_userdata(request);
+}
+
+static const struct sparse_file *file_of(fuse_req_t request, fuse_ino_t id)
+{
+    return &files_of(request)->items[id - FIRST_ID];
+}
+
+static void on_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
+{
+    int64_t number = 0;
+    if (parse_i64(name, 0, (int64_t)files_of(request)->count - 1, &number) < 0) {
+        fuse_reply_err(request, ENOENT);
+        return;
+    }
+    const struct fuse_entry_param entry = {.ino = FIRST_ID + (fuse_ino_t)number,
+                                           .attr = files_of(request)->items[number].shown,
+                                           .attr_timeout = CACHE_S,
+                                           .entry_timeout = CACHE_S};
+    fuse_reply_entry(request, &entry);
+}
+
+static void on_getattr(fuse_req_t request, fuse_ino_t id, struct fuse_file_info *info)
+{
+    static const struct stat root = {.st_ino = FUSE_ROOT_ID, .st_mode = S_IFDIR | 0700, .st_nlink = 1};
+    fuse_reply_attr(request, id == FUSE_ROOT_ID ? &root : &file_of(request, id)->shown, CACHE_S);
+}
+
+static void reply_attribute(fuse_req_t request, const char *data, size_t length, size_t size)
+{
+    if (size == 0) {
+        fuse_reply_xattr(request, length);
+    } else if (length > size) {
+        fuse_reply_err(request, ERANGE);
+    } else {
+        fuse_reply_buf(request, data, length);
+    }
+}
+
+/* The real file system would hide the attributes trusted.* from a user namespace. */
+static void on_listxattr(fuse_req_t request, fuse_ino_t id, size_t size)
+{
+    AUTO(free_memory) char *names = xmalloc(XATTR_LIST_MAX);
+    AUTO(buf_free) struct buf shown = {0};
+    const ssize_t length = id != FUSE_ROOT_ID ? flistxattr(file_of(request, id)->fd, names, XATTR_LIST_MAX) : 0;
+    if (length < 0 && errno != ENOTSUP) {
+        fuse_reply_err(request, errno);
+        return;
+    }
+    for (ssize_t at = 0; at < length; at += (ssize_t)strlen(names + at) + 1) {
+        if (!files_of(request)->is_unprivileged || !str_prefix(names + at, "trusted.")) {
+            buf_add(&shown, names + at, strlen(names + at) + 1);
+        }
+    }
+    buf_puts(&shown, SPARSE_ATTRIBUTE);
+    buf_add(&shown, files_of(request)->token, sizeof files_of(request)->token);
+    reply_attribute(request, shown.data, shown.len, size);
+}
+
+static void on_getxattr(fuse_req_t request, fuse_ino_t id, const char *name, size_t size)
+{
+    AUTO(free_memory) char *value = xmalloc(XATTR_SIZE_MAX);
+    if (id == FUSE_ROOT_ID) {
+        fuse_reply_err(request, ENODATA);
+        return;
+    }
+    const struct sparse_file *file = file_of(request, id);
+    const bool is_own =
+        str_prefix(name, SPARSE_ATTRIBUTE) && str_eq(name + strlen(SPARSE_ATTRIBUTE), files_of(request)->token);
+    const ssize_t length = is_own ? snprintf(value, XATTR_SIZE_MAX, "%lld", (long long)file->map.bytes)
+                                  : fgetxattr(file->fd, name, value, XATTR_SIZE_MAX);
+    if (length < 0) {
+        fuse_reply_err(request, errno);
+    } else {
+        reply_attribute(request, value, (size_t)length, size);
+    }
+}
+
+/* ---- contents ---- */
+
+static const struct sparse_extent *find_extent(const struct sparse_map *map, int64_t data_block)
+{
+    size_t low = 0, high = map->count - 1;
+    while (low < high) {
+        const size_t middle = high - (high - low) / 2;
+        if (map->extents[middle].preceding <= data_block) {
+            low = middle;
+        } else {
+            high = middle - 1;
+        }
+    }
+    return &map->extents[low];
+}
+
+/* Returns the number of bytes, or -1. `data` has zeros, which remain for the part beyond the end of the file. */
+static ssize_t read_part(const struct sparse_file *file, char *data, size_t length, size_t offset)
+{
+    if (offset < file->head.len) {
+        length = MIN(length, file->head.len - offset);
+        memcpy(data, file->head.data + offset, length);
+        return (ssize_t)length;
+    }
+    const int64_t position = (int64_t)(offset - file->head.len);
+    const struct sparse_extent *extent = find_extent(&file->map, position / SPARSE_BLOCK_BYTES);
+    const int64_t within = position - extent->preceding * SPARSE_BLOCK_BYTES;
+    const int64_t at = extent->first * SPARSE_BLOCK_BYTES + within;
+    length = MIN(length, (size_t)(extent->blocks * SPARSE_BLOCK_BYTES - within));
+    const ssize_t n = at < file->map.bytes ? pread(file->fd, data, MIN(length, (size_t)(file->map.bytes - at)), at) : 0;
+    return n == 0 ? (ssize_t)length : n;
+}
+
+static void on_open(fuse_req_t request, fuse_ino_t id, struct fuse_file_info *info)
+{
+    info->direct_io = true;
+    fuse_reply_open(request, info);
+}
+
+static void on_read(fuse_req_t request, fuse_ino_t id, size_t size, off_t offset, struct fuse_file_info *info)
+{
+    const struct sparse_file *file = file_of(request, id);
+    const size_t length = offset < file->shown.st_size ? MIN(size, (size_t)(file->shown.st_size - offset)) : 0;
+    AUTO(free_memory) char *data = xcalloc(1, length + 1);
+    for (size_t done = 0; done < length;) {
+        const ssize_t n = read_part(file, data + done, length - done, (size_t)offset + done);
+        if (n < 0) {
+            fuse_reply_err(request, EIO); /* restic would ignore ENOENT */
+            return;
+        }
+        done += (size_t)n;
+    }
+    fuse_reply_buf(request, data, length);
+}
+
+const struct served_files *sparse_files__view(struct sparse_files *files, struct arena *arena)
+{
+    static const struct fuse_lowlevel_ops operations = {.lookup = on_lookup,
+                                                        .getattr = on_getattr,
+                                                        .listxattr = on_listxattr,
+                                                        .getxattr = on_getxattr,
+                                                        .open = on_open,
+                                                        .read = on_read};
+    const struct served_files served = {.operations = &operations, .ud = files};
+    return arena_memdup(arena, &served, sizeof served);
+}
