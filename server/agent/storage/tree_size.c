@@ -14,7 +14,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { BATCH_BYTES = 4096, DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOATIME };
+enum { BATCH_BYTES = 4096, LARGE_BYTES = 1 << 20, DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOATIME };
 
 struct level {
     char *name; /* the whole path for the first level */
@@ -32,6 +32,7 @@ struct tree_size {
     int fd; /* of the last level, during a step */
     int64_t bytes;
     bool begun, failed;
+    bool counts_data; /* instead of the blocks of large files */
 };
 
 struct tree_size *tree_size__create(const char *path)
@@ -144,17 +145,34 @@ static void leave(struct tree_size *tree)
     }
 }
 
+static int64_t count_data(int directory, const char *name)
+{
+    const int fd = openat(directory, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_NOATIME | O_CLOEXEC);
+    int64_t bytes = 0;
+    if (fd < 0) {
+        return 0;
+    }
+    for (off_t data = 0, hole = 0;
+         (data = lseek(fd, hole, SEEK_DATA)) >= 0 && (hole = lseek(fd, data, SEEK_HOLE)) > data;) {
+        bytes += hole - data;
+    }
+    close(fd);
+    return bytes;
+}
+
 static void add_entry(struct tree_size *tree, struct level *level, const struct dirent64 *entry)
 {
     struct statx info = {.stx_mode = S_IFDIR};
     if (entry->d_type != DT_DIR &&
         statx(tree->fd, entry->d_name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC,
-              STATX_TYPE | STATX_NLINK | STATX_BLOCKS, &info) != 0) {
+              STATX_TYPE | STATX_NLINK | STATX_BLOCKS | STATX_SIZE, &info) != 0) {
         tree->failed = tree->failed || errno != ENOENT;
     } else if (S_ISDIR(info.stx_mode)) {
         buf_add(&level->children, entry->d_name, strlen(entry->d_name) + 1);
     } else if ((info.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0) {
-        tree->bytes += (int64_t)(info.stx_blocks * S_BLKSIZE / (info.stx_nlink > 1 ? info.stx_nlink : 1));
+        const bool is_mapped = tree->counts_data && S_ISREG(info.stx_mode) && info.stx_size >= LARGE_BYTES;
+        const int64_t bytes = is_mapped ? count_data(tree->fd, entry->d_name) : (int64_t)info.stx_blocks * S_BLKSIZE;
+        tree->bytes += bytes / (info.stx_nlink > 1 ? info.stx_nlink : 1);
     }
 }
 
@@ -212,4 +230,15 @@ bool tree_size__step(struct tree_size *tree, int64_t ms, int64_t *bytes)
     replace_fd(tree, -1);
     *bytes = tree->failed ? -1 : tree->bytes;
     return is_done(tree);
+}
+
+int64_t tree_size__data_bytes(const char *path, int64_t ms)
+{
+    struct tree_size *tree = tree_size__create(path);
+    int64_t unused = 0;
+    tree->counts_data = true;
+    (void)tree_size__step(tree, ms, &unused); /* a part of the sum will do */
+    const int64_t bytes = tree->bytes;
+    tree_size__destroy(tree);
+    return bytes;
 }

@@ -15,4 +15,8 @@ void tree_size__destroy(struct tree_size *tree); /* takes NULL */
  * tree could not be read. A file with several links is shared out among them. */
 bool tree_size__step(struct tree_size *tree, int64_t ms, int64_t *bytes);
 
+/* Adds up for about `ms` what a copy of the files writes: no holes or preallocated blocks, but compressed and shared
+ * data in full. Returns the sum so far. */
+int64_t tree_size__data_bytes(const char *path, int64_t ms);
+
 #endif

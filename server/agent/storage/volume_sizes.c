@@ -1,8 +1,11 @@
-/* See volume_sizes.h. A request leaves its wishes for the threads of the pools (size_survey.c), and reads no disk. */
+/* See volume_sizes.h. A request for a list leaves its wishes for the threads of the pools (size_survey.c), and reads
+ * no disk. */
 #include "volume_sizes.h"
 
+#include "copy_space.h"
 #include "covey/internal/v1/space.rpc.h"
 #include "pools.h"
+#include "proto/core/cleanup.h"
 #include "removal.h"
 #include "size_table.h"
 #include "storage_state.h"
@@ -287,14 +290,32 @@ static int get_free_space(struct rpc_call *call, const Covey__Internal__V1__Free
     struct pool pool;
     const int status = pool__open(ud, request->pool, &pool, err);
     (*response)->grows = status == STATUS_OK && removal__frees_space(&pool);
+    (*response)->compresses = status == STATUS_OK && copy_space__compresses(&pool);
     pool__close(&pool);
     return status;
+}
+
+static int measure_copy(struct rpc_call *call, const Covey__Internal__V1__CopySizeRequest *request,
+                        Covey__Internal__V1__CopySize **response, struct error *err, void *ud)
+{
+    AUTO(pool__close) struct pool pool = {0};
+    if (request->pool == NULL || !host__name_ok(request->id)) {
+        return error_invalid(err, "id", "The storage pool and the volume's ID are required");
+    }
+    if (pool__open(ud, request->pool, &pool, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    *response = arena_alloc(rpc_arena(call), sizeof **response);
+    covey__internal__v1__copy_size__init(*response);
+    (*response)->bytes = copy_space__measure(&pool, request->id, MIN(request->wait_ms, WAIT_MS_MAX));
+    return STATUS_OK;
 }
 
 void volume_sizes__bind(struct host *host)
 {
     static const struct rpc_binding bindings[] = {RPC_METHOD(Internal_SpaceAgent, ListVolumeSizes, list_volume_sizes),
-                                                  RPC_METHOD(Internal_SpaceAgent, GetFreeSpace, get_free_space)};
+                                                  RPC_METHOD(Internal_SpaceAgent, GetFreeSpace, get_free_space),
+                                                  RPC_METHOD(Internal_SpaceAgent, MeasureCopy, measure_copy)};
     rpc_bind("covey.internal.v1.SpaceAgent", bindings, countof(bindings), host);
 }
 

@@ -3,6 +3,7 @@
 #include "handlers.h"
 #include "nfs.h"
 #include "server/core/base/strictness.h"
+#include "server/services/pools/copy_space.h"
 #include "serving.h"
 #include "task.h"
 
@@ -30,6 +31,7 @@ struct copying {
     uint64_t from_member, member; /* 0 = any member; 0 = the source's member */
     uint64_t asked;
     Task task;
+    struct copied_data data;
 };
 
 /* If several members have a volume of that name, the one on the destination is meant. */
@@ -186,6 +188,8 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (find_place(sql, in, err) != STATUS_OK || admit_copy(sql, in, source, was, err) != STATUS_OK) {
         return (int)err->code;
     }
+    in->data = (struct copied_data){source->member, snapshot != NULL ? snapshot->volume : source->volume, source->block,
+                                    source->pool_id, in->task.pool};
     return volume_task_guard(sql, &in->task, source, NULL, in->arena, err);
 }
 
@@ -280,6 +284,9 @@ int volume_copy(struct rpc_call *call, const Request *request, Covey__V1__Operat
         return volume_receive(call, request, in.member, out, err);
     }
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);
+    if (checks == STATUS_OK && in.task.refreshed == 0) {
+        checks = copy_space_check(&in.data, 1, in.task.member, in.arena, err);
+    }
     const struct volume_filter made = {
         .pool = request->pool, .project = project_or_default(request->project), .name = request->name};
     struct op_spec op = {.kind = &copy_kind,

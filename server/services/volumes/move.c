@@ -4,6 +4,7 @@
 #include "bindings.h"
 #include "handlers.h"
 #include "server/core/base/strictness.h"
+#include "server/services/pools/copy_space.h"
 #include "shown_users.h"
 #include "task.h"
 
@@ -250,6 +251,7 @@ struct moving {
     uint64_t member; /* 0 = the same */
     uint64_t asked;
     Task task;
+    struct copied_data data;
 };
 
 static int plan_request(struct sql *sql, void *ud, struct error *err)
@@ -279,6 +281,7 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
                       : volume->remote              ? in->asked
                                                     : volume->member;
     in->task.name = request->name;
+    in->data = (struct copied_data){volume->member, volume->volume, volume->block, volume->pool_id, pool.id};
     if ((!str_empty(request->to_project) &&
          project_using(sql, request->to_project, "features.storage.volumes", &in->task.project, err) != STATUS_OK) ||
         check_users(sql, users, count, volume, &in->task, in->arena, err) != STATUS_OK) {
@@ -373,6 +376,9 @@ int volume_move(struct rpc_call *call, const Request *request, const struct volu
         return (int)err->code;
     }
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);
+    if (checks == STATUS_OK && (in.task.member != in.data.member || in.data.to_pool != in.data.from_pool)) {
+        checks = copy_space_check(&in.data, 1, in.task.member, in.arena, err);
+    }
     struct op_spec op = {.kind = &move_kind,
                          .project = filter->project,
                          .member = in.task.member,

@@ -86,6 +86,9 @@ static int recover_backup(struct rpc_call *call, const Covey__V1__RecoverBackupR
         note_other_targets(&recovery, &created);
         checks = recovery__check_complete(&recovery, err);
     }
+    if (checks == STATUS_OK) {
+        checks = recovery__check_space(&recovery, err);
+    }
     if (request->dry_run) {
         return checks == STATUS_OK ? answer_dry_run(&recovery, response, err) : checks;
     }

@@ -39,6 +39,7 @@ struct recovery_volume {
     int64_t own_id;                        /* its row, if the backup is from this database; otherwise 0 */
     const struct stored *backup;           /* NULL if there is none */
     int64_t data_bytes;                    /* 0 if unknown */
+    bool counts_holes;                     /* that size may be far too large */
     bool of_set;                           /* it was backed up together with the instance */
     int64_t origin_ns;                     /* see stored_origin_ns() */
     const char *directory;                 /* the existing directory that it showed, or NULL */
@@ -63,6 +64,7 @@ struct carried_profile { /* as it was at the time of the backup; only the names 
 struct recovery_instance {
     const struct stored *backup;
     int64_t data_bytes;         /* 0 if unknown */
+    bool counts_holes;          /* that size may be far too large */
     struct backup_instance old; /* the plan leaves out the snapshots that are not restored */
     struct spec own, expanded;  /* in the backup; `old` gets the adapted settings */
     struct carried_profile *profiles;
@@ -223,6 +225,8 @@ int recovery__find_volumes(struct sql *sql, const struct recovery *recovery, str
 bool recovery__is_backup_of(const struct stored *backup, int64_t origin_ns, int64_t id, int64_t created_ns);
 /* Decides the rest, and tries recovery__store(). Changes nothing, except the copy of an active rehearsal. Blocks. */
 int recovery__plan(struct recovery *recovery, struct error *err);
+/* For a request that has its plan: refuses it if the data does not fit (copy_space.h). */
+int recovery__check_space(const struct recovery *recovery, struct error *err);
 /* Whether the plan overwrites an instance or a volume on a member that is online. */
 bool recovery__replaces_data(const struct recovery *recovery);
 /* Refuses a plan that replaces present data with an incomplete result, unless the request accepts that. */

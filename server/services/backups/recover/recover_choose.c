@@ -67,6 +67,7 @@ static int read_volume_backup(struct recovery *recovery, const struct stored *ba
     }
     out->backup = backup;
     out->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
+    out->counts_holes = json_is_true(json_object_get(index, "counts_holes"));
     out->origin_ns = stored_origin_ns(index);
     out->driver = backup_needed_driver(index, recovery->arena);
     if (recovery->request->without_snapshots) {
@@ -110,6 +111,7 @@ static int read_instance_backup(struct recovery *recovery, struct recovery_insta
         status = backup_instance_read(index, arena, &root->old, err);
     }
     root->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
+    root->counts_holes = json_is_true(json_object_get(index, "counts_holes"));
     recovery->dependencies = arena_strdup(arena, json_text(index, "dependencies"));
     *dependencies = json_loads(recovery->dependencies, 0, NULL);
     json_decref(index);
@@ -344,6 +346,7 @@ static int describe_disk(struct recovery *recovery, const struct recovery_instan
     struct recovery_volume *volume = add_volume(recovery, machine->old.pool, recovery->source_name);
     volume->backup = recovery->backup;
     volume->data_bytes = machine->data_bytes;
+    volume->counts_holes = machine->counts_holes;
     volume->import.content = "block";
     volume->import.description = arena_printf(recovery->arena, "Root disk of %s", recovery->source_name);
     settings_set(&volume->import.config, "size", root != NULL ? settings_get(&root->options, "size") : NULL,

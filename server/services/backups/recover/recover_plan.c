@@ -9,6 +9,7 @@
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/rules.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/pools/copy_space.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/nfs.h"
@@ -585,12 +586,13 @@ static void measure_backups(struct planning *in)
         return;
     }
     if (root != NULL) {
-        space_demand_add(&in->space, !str_empty(pool) ? pool : root->old.pool, root->data_bytes, recovery->arena);
+        space_demand_add(&in->space, !str_empty(pool) ? pool : root->old.pool,
+                         root->counts_holes ? 0 : root->data_bytes, recovery->arena);
     }
     for (size_t i = 0; i < recovery->volume_count && !recovery->request->keep_volumes; i++) {
         const struct recovery_volume *part = &recovery->volumes[i];
-        space_demand_add(&in->space, root == NULL && !str_empty(pool) ? pool : part->former_pool, part->data_bytes,
-                         recovery->arena);
+        space_demand_add(&in->space, root == NULL && !str_empty(pool) ? pool : part->former_pool,
+                         part->counts_holes ? 0 : part->data_bytes, recovery->arena);
     }
     space_demand_ask(&in->space, recovery->arena);
     if (root != NULL) {
@@ -613,6 +615,25 @@ int recovery__plan(struct recovery *recovery, struct error *err)
     }
     measure_backups(&in);
     return run_trial(&in, err) == STATUS_OK ? check_volume_idle(recovery, err) : (int)err->code;
+}
+
+/* What is replaced stays until the restore is complete. */
+int recovery__check_space(const struct recovery *recovery, struct error *err)
+{
+    const struct recovery_instance *root = recovery->root;
+    struct pool_need *needs = arena_alloc(recovery->arena, (recovery->volume_count + 1) * sizeof *needs);
+    size_t count = 0;
+    if (root != NULL && !root->counts_holes) {
+        needs[count++] = (struct pool_need){root->old.from.pool, root->data_bytes};
+    }
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        const struct recovery_volume *part = &recovery->volumes[i];
+        if (recovery__restores(part) && !part->counts_holes) {
+            needs[count++] = (struct pool_need){part->import.place.pool, part->data_bytes};
+        }
+    }
+    return rehearsal_active() ? STATUS_OK
+                              : copy_space_check_needs(needs, count, recovery->member, recovery->arena, err);
 }
 
 bool recovery__replaces_data(const struct recovery *recovery)

@@ -11,6 +11,7 @@
 #include "server/services/instances/policy/protection_record.h"
 #include "server/services/instances/read/disk_usage.h"
 #include "server/services/instances/read/snapshot_resolve.h"
+#include "server/services/pools/copy_space.h"
 #include "server/services/pools/pools.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/transfer/copied_sources.h"
@@ -441,13 +442,32 @@ static int read_destination(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* The transaction reports a request that is not valid. The snapshots that travel with a volume do not count. */
-static void measure_copy(struct creation *creation)
+/* `sizes` are those of the root, and then of the volumes. */
+static int check_space(const struct copy_destination *in, const struct wanted_size *sizes, uint64_t member,
+                       struct error *err)
+{
+    const struct creation *creation = in->creation;
+    const size_t count = creation->volumes.count + 1;
+    struct copied_data *data = arena_alloc(creation->arena, count * sizeof *data);
+    for (size_t i = 0; i < count; i++) {
+        const struct new_volume *volume = i > 0 ? creation->volumes.items[i - 1] : NULL;
+        data[i] = (struct copied_data){sizes[i].member, sizes[i].id, sizes[i].is_disk,
+                                       volume != NULL ? volume->former.pool_id : creation->original.instance->pool_id,
+                                       volume != NULL ? volume->request.pool : creation->pool_id};
+    }
+    return copy_space_check(data, count, member, creation->arena, err);
+}
+
+/* The transaction reports a request that is not valid. The snapshots that travel with a volume do not count. A refresh
+ * may need only the differences. */
+static int measure_copy(struct creation *creation, struct error *err)
 {
     struct copy_destination in = {.creation = creation};
     struct space_demand *demand = &creation->place.space;
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_destination, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
-        return;
+    const bool has_choice = creation->place.target == 0 && creation->place.online.count > 1;
+    if ((!has_choice && creation->request->source->refresh) ||
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_destination, &in, NULL, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
     }
     const struct instance *original = creation->original.instance;
     const struct new_volumes *volumes = &creation->volumes;
@@ -460,6 +480,9 @@ static void measure_copy(struct creation *creation)
         const struct volume *volume = &volumes->items[i]->former;
         sizes[i + 1] = (struct wanted_size){volume->member, volume->volume, volume->block};
     }
+    if (!has_choice) {
+        return check_space(&in, sizes, creation->place.target != 0 ? creation->place.target : original->member, err);
+    }
     pool_sizes_ask(sizes, volumes->count + 1, SIZES_CURRENT, creation->arena);
     for (size_t i = 0; i <= volumes->count; i++) {
         space_demand_add(demand, i == 0 ? in.pool->name : volumes->items[i - 1]->pool, sizes[i].bytes, creation->arena);
@@ -468,6 +491,7 @@ static void measure_copy(struct creation *creation)
         space_demand_exempt(demand, original->member, creation->arena);
     }
     space_demand_ask(demand, creation->arena);
+    return STATUS_OK;
 }
 
 const struct instance_source source_copy = {.has_original = true,

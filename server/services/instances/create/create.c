@@ -198,8 +198,10 @@ static struct creation creation_of(struct rpc_call *call, const Covey__V1__Creat
 }
 
 /* `source` is what the operation stores. */
+/* `checks`: as for op_create_checked(). */
 static int start_creation(struct rpc_call *call, struct creation *work, const struct op_kind *kind,
-                          const Covey__V1__InstanceSource *source, Covey__V1__Operation **out, struct error *err)
+                          const Covey__V1__InstanceSource *source, int checks, Covey__V1__Operation **out,
+                          struct error *err)
 {
     Covey__V1__CreateInstanceRequest stored = COVEY__V1__CREATE_INSTANCE_REQUEST__INIT;
     struct op_spec op = {.kind = kind,
@@ -226,7 +228,7 @@ static int start_creation(struct rpc_call *call, struct creation *work, const st
             placement_refresh(&work->place, work->arena);
             *err = (struct error)ERROR_INIT;
         }
-        status = op_create_checked(call, &op, run_scriptlet(call, work, err), out, err);
+        status = op_create_checked(call, &op, checks == STATUS_OK ? run_scriptlet(call, work, err) : checks, out, err);
     } while (status != STATUS_OK && (work->awaits_facts || (work->unsuitable && ++tries < SCRIPTLET_TRIES_MAX)));
     work->op = NULL;
     return status;
@@ -241,11 +243,10 @@ static int create_now(struct rpc_call *call, const Covey__V1__CreateInstanceRequ
         return (int)err->code;
     }
     creation_note_members(&work);
-    if (work.source->measure != NULL && work.place.online.count > 1 && work.place.target == 0 && !rehearsal_active()) {
-        work.source->measure(&work);
-    }
+    const int checks =
+        work.source->measure != NULL && !rehearsal_active() ? work.source->measure(&work, err) : STATUS_OK;
     if (request->dry_run) {
-        return answer_dry_run(call, &work, response, err);
+        return checks == STATUS_OK ? answer_dry_run(call, &work, response, err) : checks;
     }
     if (request->source->refresh) {
         bool done = false;
@@ -255,7 +256,7 @@ static int create_now(struct rpc_call *call, const Covey__V1__CreateInstanceRequ
         }
     }
     const struct op_kind *kind = source_is_pushed(request->source) ? &instance_pushed_kind : &instance_create_kind;
-    return start_creation(call, &work, kind, request->source, response, err);
+    return start_creation(call, &work, kind, request->source, checks, response, err);
 }
 
 int create_instance(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,
@@ -317,7 +318,7 @@ int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceReq
     stored.project = (char *)work.project;
     stored.source = &source;
     work.stored = &stored.base;
-    return start_creation(call, &work, &instance_restore_kind, &source, out, err);
+    return start_creation(call, &work, &instance_restore_kind, &source, STATUS_OK, out, err);
 }
 
 int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreInstanceRequest *upload,
@@ -349,7 +350,7 @@ int create_from_disks(struct rpc_call *call, const Covey__Internal__V1__RestoreI
     stored.random_name = str_empty(request.name);
     creation_note_members(&work);
     const struct op_kind *kind = upload->foreign->container ? &container_import_kind : &instance_import_kind;
-    return start_creation(call, &work, kind, &source, out, err);
+    return start_creation(call, &work, kind, &source, STATUS_OK, out, err);
 }
 
 void create_register(void)

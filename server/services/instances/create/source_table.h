@@ -18,8 +18,9 @@ struct instance_source {
     /* Validates the request, before any transaction. */
     int (*check)(const Covey__V1__InstanceSource *source, struct error *err);
 
-    /* Sets creation->place.space, before the transaction that chooses a member. May block. */
-    void (*measure)(struct creation *creation);
+    /* Before the transaction that chooses a member; may block. Sets creation->place.space or, if there is no choice,
+     * refuses a member without space. */
+    int (*measure)(struct creation *creation, struct error *err);
 
     /* The transaction that plans the instance calls these in this order. */
     /* Sets the creation's defaults, which the request overrides. */

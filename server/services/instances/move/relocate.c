@@ -7,6 +7,7 @@
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/read/disk_usage.h"
 #include "server/services/placement/machine_hosts.h"
+#include "server/services/pools/copy_space.h"
 #include "server/services/pools/pools.h"
 #include "server/services/volumes/own.h"
 #include "server/services/volumes/volumes.h"
@@ -99,6 +100,38 @@ void target_choice_measure(struct target_choice *choice)
     }
     space_demand_exempt(demand, who->member, choice->arena);
     space_demand_ask(demand, choice->arena);
+}
+
+static bool has_replica(const struct space_demand *demand, uint64_t member)
+{
+    for (size_t i = 0; i < demand->exempt_count; i++) {
+        if (demand->exempt[i] == member) {
+            return true;
+        }
+    }
+    return false;
+}
+
+int target_choice_check_space(struct target_choice *choice, const struct instance *before, struct error *err)
+{
+    const uint64_t member = choice->query.target != 0 ? choice->query.target : before->member;
+    struct target_choice own = *choice;
+    struct moved_data in = {.choice = &own};
+    own.query.space = (struct space_demand){0};
+    if ((member == before->member && choice->instance->pool_id == before->pool_id) ||
+        daemon_read(the_daemon, DB_LOCAL, read_moved_data, &in, NULL, ERROR_IGNORED) != STATUS_OK ||
+        has_replica(&own.query.space, member)) {
+        return STATUS_OK;
+    }
+    struct copied_data *data = arena_alloc(choice->arena, (in.count + 1) * sizeof *data);
+    const struct wanted_size root = disk_usage_of_root(before, choice->arena).size;
+    size_t count = 0;
+    data[count++] =
+        (struct copied_data){before->member, root.id, root.is_disk, before->pool_id, choice->instance->pool_id};
+    for (const struct volume *one = in.followers; member != before->member && one < in.followers + in.count; one++) {
+        data[count++] = (struct copied_data){before->member, one->volume, one->block, one->pool_id, one->pool_id};
+    }
+    return copy_space_check(data, count, member, choice->arena, err);
 }
 
 int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err)
