@@ -30,7 +30,8 @@ void stream_cache__list_sent(const struct pool *pool, const char *volume, json_t
 /* Returns the pool's sent or received stream of this name, or NULL. It does not expire before its release. */
 struct cached_stream *stream_cache__acquire(const struct pool *pool, const char *name, bool sent);
 void stream_cache__release(struct host *host, struct cached_stream *stream); /* accepts NULL */
-/* Drops the expired streams; they expire sooner in a pool that is almost full. The watcher thread calls it about every second. */
+/* Drops the expired streams; they expire sooner in a pool that is almost full. The watcher thread calls it about
+ * every second. */
 void stream_cache__tick(struct host *host);
 
 #endif

@@ -103,7 +103,8 @@ static int write_discarded(struct sql *sql, void *ud, struct buf *result, struct
 static int send_with_reserve(const struct cramped_update *update, struct error *err)
 {
     const struct transfer *root = update->root;
-    struct rpc_call **loans = (struct rpc_call **)arena_alloc(op_arena(root->op), transfer_count(update) * sizeof(void *));
+    struct rpc_call **loans =
+        (struct rpc_call **)arena_alloc(op_arena(root->op), transfer_count(update) * sizeof(void *));
     size_t count = 0;
     for (size_t i = 0; i < transfer_count(update); i++) {
         loans[count] = is_first_in_pool(update, i) ? borrow_reserve(transfer_at(update, i)) : NULL;

@@ -52,12 +52,12 @@ static const struct replica *find_replica(const struct replica *rows, size_t cou
 static int count_other_replicas(struct sql *sql, struct replica_swap *swap, const struct transfer *root,
                                 int64_t *usable, struct error *err)
 {
-    struct sql_stmt *rows = sql_query(sql,
-                                      "SELECT r.node_id, r.storage_pool_id, n.state FROM instances_replicas r"
-                                      " JOIN nodes n ON n.id = r.node_id WHERE r.instance_id = ?1 AND r.snapshot_id = 0"
-                                      " AND r.node_id NOT IN (?2, ?3) AND r.state <> ?4",
-                                      "iiii", swap->instance, (int64_t)root->member, (int64_t)root->from,
-                                      (int64_t)REPLICA_DAMAGED);
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT r.node_id, r.storage_pool_id, n.state FROM instances_replicas r"
+                  " JOIN nodes n ON n.id = r.node_id WHERE r.instance_id = ?1 AND r.snapshot_id = 0"
+                  " AND r.node_id NOT IN (?2, ?3) AND r.state <> ?4",
+                  "iiii", swap->instance, (int64_t)root->member, (int64_t)root->from, (int64_t)REPLICA_DAMAGED);
     swap->is_only_replica = true;
     while (sql_next(rows)) {
         swap->is_only_replica = false;
@@ -223,9 +223,7 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
         STATUS_DATA_LOSS) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_DATA_LOSS,
-                     "%s. To continue from a replica, run \"covey replica promote\"",
-                     why.text);
+    return error_set(err, STATUS_DATA_LOSS, "%s. To continue from a replica, run \"covey replica promote\"", why.text);
 }
 
 static bool is_empty(const struct transfer *transfer, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume)
