@@ -261,8 +261,9 @@ def zfs_exact_replicas():
 
 
 def drill(machine, driver, seed):
-    run("env", f"COVEY_VM_SECONDS={2 * HOUR}", script("run"), os.path.join(ROOT, "tests", "soak", "drill"), "--pairs",
-        f"--driver={driver}", f"--seed={seed}", machine=machine)
+    run("env", f"COVEY_VM_SECONDS={2 * HOUR}", script("run"), "sh", "-c",
+        "mount --mkdir -t tmpfs none /run/netns && "
+        f"COVEY_TEST_HOST=real tests/soak/drill --pairs --driver {driver} --seed {seed}", machine=machine)
 
 
 @scenario(2 * HOUR, needs="kernel-lvm-nfs")

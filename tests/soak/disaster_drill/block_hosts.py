@@ -27,6 +27,11 @@ class BlockHost(DrillHost):
     """All hosts share a kernel, so each one's ZFS pool or volume group has a name of its own."""
     driver = ""
 
+    def create_mount_namespace(self):
+        """AppArmor needs securityfs, which the host's own /sys lacks."""
+        super().create_mount_namespace()
+        self.run(["mount", "-t", "securityfs", "none", "/sys/kernel/security"])
+
     def add_block_pool(self, driver):
         self.driver = driver
         del self.disks["btrfs"], self.pool_paths["btrfs"]
