@@ -3,6 +3,7 @@
 
     cluster_moves.py zfs|lvm
     cluster_moves.py zfs|lvm|ceph exact    runs the test of exactness instead; a further word selects one part
+    cluster_moves.py zfs|lvm own           snapshots, restores, copies and exports a container with its own volume
     cluster_moves.py lvm full              a replicated container fills 70 % of a pool without thin provisioning
     cluster_moves.py zfs|lvm recovery      a restored database finds the later replicas of a lost host
 """
@@ -14,6 +15,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 sys.dont_write_bytecode = True
 import harness  # noqa: E402
 import leftovers  # noqa: E402
+import own_volumes  # noqa: E402
 from exact_copies import PARTS, Subject, check_every_way  # noqa: E402
 from older_databases import back_up, check_later_replicas, promote_as_advised, restore  # noqa: E402
 
@@ -45,7 +47,7 @@ def create_instance(cluster):
     rest, first = cluster[1].rest, cluster[1].name
     rest.post(f"/1.0/storage-pools/own/volumes/custom?target={first}", {"name": "data"}, timeout=SECONDS)
     rest.post(f"/1.0/instances?target={first}", {
-        "name": "c1", "source": {"type": "image", "alias": "busybox"}, "config": {"volumes.follow": "true"},
+        "name": "c1", "source": {"type": "image", "alias": "busybox"},
         "devices": {"root": {"type": "disk", "pool": "own", "path": "/"},
                     "data": {"type": "disk", "pool": "own", "source": "data", "path": "/data"}}}, timeout=SECONDS)
     rest.put("/1.0/instances/c1/state", {"action": "start"}, timeout=SECONDS)
@@ -101,6 +103,8 @@ def check(driver, mode):
         create_pool(cluster, driver, thick=mode == ["full"])
         if mode == ["full"]:
             check_full_pool(cluster)
+        elif mode == ["own"]:
+            own_volumes.Check(cluster, "own", "own").run()
         elif mode == ["recovery"]:
             check_later_replicas(cluster, {"db": "own"}, LOSE)
         elif mode[:1] == ["exact"]:

@@ -26,6 +26,7 @@ import harness  # noqa: E402
 import leftovers  # noqa: E402
 import nfs_servers  # noqa: E402
 import nfs_walk  # noqa: E402
+import own_volumes  # noqa: E402
 import pool_usage  # noqa: E402
 from guide_blocks import blocks  # noqa: E402
 from harness import refused, wait_until  # noqa: E402
@@ -199,6 +200,12 @@ def volumes(cluster, nas):
     assert run(first, "a", "cat /data/file; stat -c %u /data/private") == "one\n12\n"
     iso = import_iso(first, nas)
     assert [one.read_bytes() for one in nas.root.glob("open/.covey-nas/data/*/rootfs/root.img")] == [iso]
+
+
+def own_volume(cluster, _):
+    """A container's root cannot give a file away on NFS."""
+    create_pool(cluster[1])
+    own_volumes.Check(cluster, "default", "nas", owner="0:0").run()
 
 
 def copy_library_in_use(member):
@@ -541,7 +548,8 @@ def walk(cluster, nas, seed="1"):
     nfs_walk.run(int(seed), WALK_STEPS, cluster, nas)
 
 
-STEPS = (caches, walk, manual, refusals, volumes, acls, library, sizes, restart_under_load, hang, new_address, failover)
+STEPS = (caches, walk, manual, refusals, volumes, own_volume, acls, library, sizes, restart_under_load, hang,
+         new_address, failover)
 
 
 def check(server, members, *steps):
