@@ -14,7 +14,7 @@ list(REMOVE_ITEM helper_sources ${covey-instance_main} ${covey-archive_main})
 list(APPEND helper_sources ${templates_sources} ${CMAKE_CURRENT_LIST_DIR}/watchdog/supervisors.c)
 list(APPEND helper_sources ${CMAKE_CURRENT_LIST_DIR}/init/account.c)
 foreach(rules instances/oci_rules instances/oci_process instances/id_ranges keys/key_table keys/key_hints syntax networks/subnets expiry device_rules devices/device_options devices/amounts devices/proxy_rules
-  storage/pax_records keys/peer_keys machines/disk_signature machines/machine_identity machines/uefi_store
+  storage/pax_records storage/volume_limit keys/peer_keys machines/disk_signature machines/machine_identity machines/uefi_store
   backups/restic_faults unchanged)
   list(APPEND helper_sources "${PROJECT_SOURCE_DIR}/server/model/${rules}.c")
 endforeach()
