@@ -269,6 +269,16 @@ def move_takes_the_volumes_to_another_server() -> None:
     check_snapshot(there, "db")
 
 
+@test(120)
+def only_a_move_to_another_server_keeps_mac_addresses() -> None:
+    here, there = start_pair()
+    key, address = "volatile.eth0.hwaddr", "00:16:3e:00:00:01"
+    here.covey("config", "set", "db", f"{key}={address}")
+    here.covey("copy", "db", "far:twin")
+    here.covey("move", "db", "far:", "--stateless")
+    assert [there.rest.get(f"/1.0/instances/{name}")["config"].get(key) for name in ("twin", "db")] == [None, address]
+
+
 @test(300, cost="costly")
 def copies_to_another_server_show_one_instant() -> None:
     here, there = start_pair()

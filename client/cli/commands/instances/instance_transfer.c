@@ -7,6 +7,7 @@
 #include "client/cli/core/refresh_flags.h"
 #include "client/cli/core/remote.h"
 
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -23,6 +24,20 @@ static void inherit_settings(const json_t *instance, json_t *request)
     }
     for (const char *const *key = merged; *key != NULL; key++) {
         json_object_update_missing(json_object_get(request, *key), json_object_get(instance, *key));
+    }
+}
+
+/* A copy may run beside its original, on the same link. */
+static void drop_mac_addresses(json_t *config)
+{
+    const char *key = NULL;
+    json_t *value = NULL;
+    void *next = NULL;
+    json_object_foreach_safe(config, next, key, value)
+    {
+        if (fnmatch("volatile.*.hwaddr", key, 0) == 0) {
+            json_object_del(config, key);
+        }
     }
 }
 
@@ -86,6 +101,9 @@ int transfer_instance(struct cli *cli, struct covey_client *from, const char *na
                            : noun_get_named(cli, &noun_instances, from, name, &instance, NULL, err);
     if (status != STATUS_OK) {
         return status;
+    }
+    if (cli->command->run == run_copy) {
+        drop_mac_addresses(json_object_get(instance, "config"));
     }
     inherit_settings(instance, request);
     json_decref(instance);
