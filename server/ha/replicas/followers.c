@@ -49,12 +49,6 @@ int followers_devices_on(struct sql *sql, const struct instance *instance, const
     return disks_for_move(sql, &there, &instance->expanded, &others, arena, out, err);
 }
 
-int followers_other_devices(struct sql *sql, const struct instance *instance, const struct followers *followers,
-                            struct arena *arena, struct device_set *out, struct error *err)
-{
-    return followers_devices_on(sql, instance, followers, 0, arena, out, err);
-}
-
 int followers_placement_load(struct sql *sql, const struct instance *instance, const struct followers *followers,
                              struct placement_query *query, struct arena *arena, struct error *err)
 {

@@ -24,8 +24,6 @@ const struct volume *followers_missing(const struct followers *followers, const 
 /* Returns the devices that attach none of these volumes, as they count on that other member (disks_for_move()). */
 int followers_devices_on(struct sql *sql, const struct instance *instance, const struct followers *followers,
                          uint64_t member, struct arena *arena, struct device_set *out, struct error *err);
-int followers_other_devices(struct sql *sql, const struct instance *instance, const struct followers *followers,
-                            struct arena *arena, struct device_set *out, struct error *err);
 /* placement_load() for an instance that brings these volumes along. A member with a volume of the same name is refused.
  */
 int followers_placement_load(struct sql *sql, const struct instance *instance, const struct followers *followers,

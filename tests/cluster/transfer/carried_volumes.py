@@ -143,7 +143,8 @@ def import_names_the_existing_volumes() -> None:
     for client in ("covey", "lxc"):
         fails(server, "belongs to another instance", "import", path("bare.tar"), "twin", client=client)
     assert server.rest.get("/1.0/instances") == ["/1.0/instances/db"]
-    assert "Warning" not in server.covey("import", path("bare.tar"), "twin", "-d", "data,source=data").stderr
+    said = server.covey("import", path("bare.tar"), "twin", "-d", "data,source=data").stderr
+    assert "with another instance (db)" in said and "lacks" not in said, said
     assert "another instance attaches it" in server.covey("export", "db", path("shared.tar")).stderr
     server.covey("delete", "twin")
     said = server.covey("import", path("shared.tar"), "twin", "--share-volumes").stderr
