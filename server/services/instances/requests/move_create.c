@@ -275,11 +275,11 @@ static int prepare_choice(struct rpc_call *call, struct new_move *move, struct e
 {
     move->choice.unsuitable = false;
     move->choice.query.named = 0;
-    if (!move_request_needs_placement(&move->request)) {
-        return STATUS_OK;
-    }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_plan, move, NULL, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (!move_request_needs_placement(&move->request)) {
+        return target_choice_check_space(&move->choice, move->plan.before, err);
     }
     return target_choice_consult(&move->choice, call, err);
 }
