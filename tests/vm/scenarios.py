@@ -142,6 +142,11 @@ def lvm_cluster_moves():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm")
 
 
+@scenario(HOUR, needs="kernel-lvm-nfs")
+def lvm_own_volumes():
+    in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "own")
+
+
 def on_nfs(server, members, *steps):
     in_machine(USER_MODE, script("nfs.py"), server, str(members), *steps)
 
@@ -153,7 +158,7 @@ def ci_nfs_on_a_single_server():
 
 @scenario(HOUR, needs="kernel-lvm-nfs")
 def nfs_of_the_kernel():
-    on_nfs("kernel", 2, "volumes", "acls", "restart_under_load", "hang", "new_address", "caches")
+    on_nfs("kernel", 2, "volumes", "own_volume", "acls", "restart_under_load", "hang", "new_address", "caches")
 
 
 @scenario(HOUR, needs="kernel-lvm-nfs")
@@ -240,6 +245,12 @@ def lvm_full_pool():
 @scenario(HOUR, needs="kernel-lvm-nfs")
 def lvm_later_replicas():
     in_machine(USER_MODE, script("cluster_moves.py"), "lvm", "recovery")
+
+
+@scenario(HOUR, needs="kernel-zfs-moves")
+def zfs_own_volumes():
+    run(script("add-zfs"))
+    in_machine(QEMU, script("cluster_moves.py"), "zfs", "own")
 
 
 @scenario(HOUR, needs="kernel-zfs-moves")
