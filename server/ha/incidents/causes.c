@@ -136,10 +136,7 @@ static bool is_in_pool(const struct part *cause, const struct part *effect)
     }
     if (effect->condition->kind == WARNING_SCHEDULE) {
         const char *error = strstr(cause->condition->problem->description, ": ");
-        const char *end = error != NULL ? strstr(error, ". ") : NULL; /* further sentences are about replicas */
-        const char *text = effect->condition->problem->description;
-        if (error != NULL &&
-            memmem(text, strlen(text), error, end != NULL ? (size_t)(end - error) : strlen(error)) != NULL) {
+        if (error != NULL && strstr(effect->condition->problem->description, error) != NULL) {
             return true;
         }
     }

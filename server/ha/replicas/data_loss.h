@@ -16,7 +16,7 @@ void data_loss_register(void);
 
 /* ---- data_loss_advice.c ---- */
 /* Inside a transaction. `condition` reports that a member's local pool is unavailable or has failed. If instances with
- * replicas have data in that pool, its cause names the replicas, and its fix says how they are used. */
+ * replicas have data in that pool, its fix names the replicas, and says when or how they are used. */
 int data_loss_advise(struct sql *sql, struct condition *condition, struct arena *arena, struct error *err);
 
 #endif

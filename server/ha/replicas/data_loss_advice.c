@@ -8,7 +8,6 @@
 #include "server/model/keys/project_name.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 enum { NAMED_MAX = 5 }; /* instances; the report counts the others */
 
@@ -114,15 +113,12 @@ int data_loss_advise(struct sql *sql, struct condition *condition, struct arena 
             arena_printf(arena, "%s Further instances with replicas: %zu; \"covey replica list\" has all.",
                          report.replicas, report.count - NAMED_MAX);
     }
-    const size_t length = strlen(condition->cause);
-    const bool has_period = length > 0 && condition->cause[length - 1] == '.';
-    condition->cause = arena_printf(arena, "%s%s%s", condition->cause, has_period ? "" : ".", report.replicas);
-    condition->fix =
-        arena_printf(arena,
-                     "If you can, bring the pool back, because it has the newest data: attach and mount "
-                     "its disk, or remove the cause that the description or \"dmesg\" gives. " CONDITION_LAST_RESORT
-                     "To continue from the replicas now, run %s. The writes since "
-                     "their last update stay on that disk.",
-                     report.promotions);
+    /* A short report has only the first step, so that step names the replicas. */
+    condition->fix = arena_printf(arena,
+                                  "If you can, attach and mount the disk, or remove the cause that \"dmesg\" or the "
+                                  "description gives, because the pool has the newest data.%s " CONDITION_LAST_RESORT
+                                  "To continue from the replicas now, run %s. The writes since "
+                                  "their last update stay on that disk.",
+                                  report.replicas, report.promotions);
     return STATUS_OK;
 }

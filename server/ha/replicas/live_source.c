@@ -71,12 +71,14 @@ static bool has_failed_with_pool(const struct source *in)
 
 /* The new generation makes the host refuse a late start from a former leader. The due start brings the instance up
  * again if the switch fails. */
-static int kill_run(struct held *held, enum power_event event, struct error *err)
+static int request_start(struct held *held, enum power_event event, struct error *err)
 {
     struct power_change request = {.instance = held->id, .event = event, .due_from = op_uuid(held->op)};
-    if (power_write(&request, err) != STATUS_OK || held_load(held, err) != STATUS_OK) {
-        return (int)err->code;
-    }
+    return power_write(&request, err) == STATUS_OK ? held_load(held, err) : (int)err->code;
+}
+
+static int kill_run(struct held *held, struct error *err)
+{
     const struct instance *instance = held->instance;
     const bool was_alive = code_alive(held_status(held));
     if (instance_shut_down(held->job, instance, held->spec, SHUTDOWN_KILL, err) != STATUS_OK) {
@@ -104,10 +106,16 @@ int live_source_stop(struct held *held, const struct failover_switch *model, boo
     if (is_promotion && !in.is_due) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "The instance or its replica was changed meanwhile");
     }
-    if (!is_promotion && (!in.is_due || lost_data_find(model->from, in.replicated, &held->arena) == NULL)) {
+    if (!in.is_due) {
         return STATUS_OK;
     }
-    if (kill_run(held, !is_promotion && has_failed_with_pool(&in) ? POWER_AUTOSTART : POWER_RESUME, err) != STATUS_OK) {
+    const bool revives = !is_promotion && has_failed_with_pool(&in);
+    if (!is_promotion && lost_data_find(model->from, in.replicated, &held->arena) == NULL) {
+        /* An XFS is mounted again when the failover has killed its last user. */
+        return revives ? request_start(held, POWER_AUTOSTART, err) : STATUS_OK;
+    }
+    if (request_start(held, revives ? POWER_AUTOSTART : POWER_RESUME, err) != STATUS_OK ||
+        kill_run(held, err) != STATUS_OK) {
         return (int)err->code;
     }
     *is_fenced = true;

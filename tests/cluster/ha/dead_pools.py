@@ -71,7 +71,7 @@ def reboot_without_disk(cluster: Cluster, home: Member) -> None:
 def pool_problem(member: Member, text: str = "") -> dict:
     def find() -> list[dict]:
         return [one for one in member.rest.get("/1.0/cluster/problems")
-                if one["check"] == "pool-unavailable" and text in one["description"] + one["fix"]]
+                if one["check"] == "pool-unavailable" and text in one["fix"]]
     return wait_until(find, SECONDS, f"a report of the pool with {text!r}", every=1)[0]
 
 
@@ -97,7 +97,7 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     launch(home, "web")
     reboot_without_disk(cluster, home)
     problem = pool_problem(leader, "and fails over at")
-    assert "Instance app has replicas on" in problem["description"] and "--recreate" not in problem["fix"], problem
+    assert "Instance app has replicas on" in problem["fix"] and "--recreate" not in problem["fix"], problem
     wait_until(lambda: "web" in locations(leader, "Running"), SECONDS, "the start of web")
     web = pid_of(leader, "web")
 
@@ -107,7 +107,6 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     assert leader.members()[home.name]["status"] == "Online"
     assert pid_of(leader, "web") == web and shell(leader, "web", "cat /note") == "unsent"
     pool_problem(leader, "--recreate")
-    print(leader.covey("doctor", "--details", check=False).stdout)
 
     plug_in(home)
     assert pull(leader, "db-lost/note") == "unsent"
@@ -150,7 +149,9 @@ def pool_that_fails_under_running_instances_causes_a_failover() -> None:
     shut_down_xfs(home)
     os.kill(pids["crashed"], signal.SIGKILL)
     pool_problem(leader, "Instance db has replicas")
-    wait_for_failover(leader, home, "db", "app", "crashed")
+    wait_for_failover(leader, home, "db", "app")
+    # It starts on its own member if the pool has been mounted again before its turn.
+    wait_until(lambda: "crashed" in locations(leader, "Running"), SECONDS, "the start of the crashed instance")
     assert not any(os.path.exists(f"/proc/{pids[name]}/ns/net") for name in ("db", "app"))
     assert shell(leader, "db", "cat /note") == shell(leader, "app", "cat /files/note") == "sent"
     assert pid_of(leader, "web") == pids["web"] and leader.members()[home.name]["status"] == "Online"
@@ -164,7 +165,9 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     launch(home, "db", "--storage", "data", "--volume", "data/files:/files")
     reboot_without_disk(cluster, home)
     problem = pool_problem(leader, "cluster.healing_threshold is not set")
-    assert "covey replica promote db" in leader.covey("doctor", check=False).stdout
+    for command in "doctor", "status":
+        report = leader.covey(command, check=False).stdout
+        assert "covey replica promote db" in report, report
     fails(leader, '"covey replica promote db"', "cluster", "evacuate", home.name, "--force")
     leader.covey(*advised_commands(problem, ends="pool-unavailable")[-1], "--force", seconds=SECONDS)
     assert shell(leader, "db", "cat /note") == "sent"
