@@ -160,7 +160,8 @@ def newer_replica_survives_a_restore_without_the_host():
     lab.swap(lab.home, lab.older, member)
     member.covey("backup", "restore", "off", "db", "--in-place", "--host-is-off", "--yes")
     assert checksums(member, "db") == backed_up
-    assert sorted(locations(member)) == ["db", "db-lost", "db-lost2"] and volumes(member)["db-data-lost"] == lab.home.name
+    assert sorted(locations(member)) == ["db", "db-lost", "db-lost2"]
+    assert volumes(member)["db-data-lost"] == lab.home.name
     lab.check_kept(member, "db-lost2", new)
 
 

@@ -6,7 +6,8 @@
 
 /* Instance 2 has failed over at time 250 with lost writes; so has instance 3, which has not run since. */
 static const char FORMER_ROWS[] =
-    "INSERT INTO nodes (id, name, address) VALUES (11, 'a', 'a'), (12, 'b', 'b'), (13, 'c', 'c');"
+    "INSERT INTO nodes (id, name, address, schema, api_extensions, arch)"
+    " VALUES (11, 'a', 'a', 1, 1, 1), (12, 'b', 'b', 1, 1, 1), (13, 'c', 'c', 1, 1, 1);"
     "INSERT INTO projects (id, name) VALUES (7, 'p');"
     "INSERT INTO storage_pools (id, name, driver) VALUES (1, 'local', 'dir');"
     "INSERT INTO instances (id, node_id, project_id, name, architecture, type, creation_date, storage_pool_id)"
