@@ -11,6 +11,8 @@ CHANGES = "refused_change", "concurrent_requests"
 ENDING = "stop_or_destroy_beside_requests"
 NAMESAKES = ("meet_namesake restore_after_reuse restore_copy keep_volume_per_member share_with_copy "
              "export_without_volume replace_instance replace_project").split()
+PROFILES = ("write_and_restore copy_without_profiles visit_second_server share_one_volume back_up_to_target "
+            "export_from_target offer_namesake_by_profile").split()
 CANCELLATIONS = "cancel_move force_stop_in_move cancel_copy cancel_refresh cancel_replica_update".split()
 
 
@@ -55,6 +57,11 @@ def data_walk_with_stops_beside_requests():
 @test(900, cost="slow")
 def data_walk_with_pending_devices():
     walk(5, "attach_volume", *("cancel_volume_refresh", "pending_device") * 3, steps=0)
+
+
+@test(900, cost="long")
+def data_walk_with_profiles_and_a_second_server():
+    walk(8, *["attach_by_profile"] * 4, *["snapshot"] * 4, *PROFILES * 2, steps=0)
 
 
 @test(900, cost="long")

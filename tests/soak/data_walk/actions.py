@@ -3,11 +3,11 @@ import contextlib
 
 import machines
 
-from . import checks, guests, markers, names
-from .model import Instance, Volume
+from . import checks, guests, markers, names, profiles
+from .model import DEVICES, Instance, Volume
 
 INSTANCES_MAX = 4
-VOLUMES_MAX = 4
+VOLUMES_MAX = 5
 SNAPSHOTS_MAX = 3
 
 
@@ -63,30 +63,51 @@ def create_volume(walk, volume):
     return volume
 
 
-def delete(walk, disk, with_volume=False):
+def delete(walk, disk, with_volumes=False):
     if isinstance(disk, Volume):
+        profiles.release(walk, disk)
         walk.request("DELETE", disk.url())
         walk.model.volumes.remove(disk)
         return
     stop(walk, disk, force=True)
-    if with_volume and disk.attached:
-        walk.covey(f"delete {disk} --volumes")
-        walk.model.remove(disk)
+    if with_volumes and disk.attached:
+        remove_with_volumes(walk, disk, lambda: walk.covey(f"delete {disk} --volumes"))
     else:
         walk.request("DELETE", disk.url())
         walk.model.instances.remove(disk)
 
 
-def attach(walk, instance, volume):
-    walk.covey(f"config device add {instance} data disk pool={volume.pool} source={volume.name}"
-               + " path=/data" * (not volume.block))
-    instance.attached = volume.identity
+def remove_with_volumes(walk, instance, command):
+    """The command must keep the volumes that a profile names, which are then deleted separately."""
+    kept = [one for one in walk.model.volumes_of(instance) if profiles.naming(walk, one)]
+    command()
+    walk.model.remove(instance)
+    walk.model.volumes += kept
+    for volume in kept:
+        delete(walk, volume)
 
 
-def detach(walk, instance):
-    if instance.attached:
-        walk.covey(f"config device remove {instance} data")
-        instance.attached = None
+def remove_device(walk, instance, device):
+    """Also one of the type none, which a restore may have left, and the profiles that have such a disk."""
+    record = walk.rest.get(instance.url())
+    for name in profiles.for_device(record, device):
+        walk.covey(f"profile remove {instance} {name}")
+    if device in walk.rest.get(instance.url())["devices"]:
+        walk.covey(f"config device remove {instance} {device}")
+
+
+def attach(walk, instance, volume, by_profile=False):
+    remove_device(walk, instance, volume.device)
+    if by_profile:
+        walk.covey(f"profile add {instance} {profiles.create(walk, volume)}")
+    else:
+        walk.covey(f"config device add {instance} {volume.device} disk", *map("=".join, volume.disk_options.items()))
+    instance.attached = instance.attached | {volume.device: volume.identity}
+
+
+def detach(walk, instance, volume):
+    remove_device(walk, instance, volume.device)
+    instance.attached = {device: one for device, one in instance.attached.items() if device != volume.device}
 
 
 def run_script(walk, instance, script):
@@ -95,14 +116,13 @@ def run_script(walk, instance, script):
     assert status == 0, f"the script in {instance.name} has exited with {status}"
 
 
-def write(walk, instance):
-    """The guest changes a file on each of its disks, and syncs them."""
-    start(walk, instance)
+def choose_changes(walk, instance, *volumes):
+    """Returns a script that changes a file on each disk and syncs them, and each disk's resulting files."""
     machine = instance.kind == guests.MACHINE
-    parent = "work" if instance.attached or machine else walk.dice.choice(["work", "data"])
+    parent = "work" if "data" in instance.attached or machine else walk.dice.choice(["work", "data"])
     command, files = guests.choose_change(walk.dice, instance.files, parent, guests.STAGE, walk.new_name("t"))
-    script, results = f"cd /; umask 022; {command}; sync -f work", [files]
-    if volume := walk.model.volume(instance.attached):
+    script, results = f"cd /; umask 022; {command}; sync -f work", {instance: files}
+    for volume in volumes:
         command, files = guests.choose_change(walk.dice, volume.files, "data", f"data/{guests.STAGE}",
                                               walk.new_name("t"))
         marker = markers.wanted(walk.model, volume)
@@ -110,10 +130,16 @@ def write(walk, instance):
             command += f"; printf {marker.data.decode()} >{guests.MARKER}"
             files = files | {guests.MARKER: marker}
         script += (f"; {guests.OPEN_BLOCK_VOLUME}{command}; {guests.CLOSE_BLOCK_VOLUME}" if machine
-                   else f"; {command}; sync -f data")
-        results.append(files)
+                   else f"; cd /{DEVICES[volume.device]}; {command}; sync -f data")
+        results[volume] = files
+    return script, results
+
+
+def write(walk, instance):
+    start(walk, instance)
+    script, results = choose_changes(walk, *walk.model.disks(instance))
     run_script(walk, instance, script)
-    for disk, files in zip(walk.model.disks(instance), results):
+    for disk, files in results.items():
         disk.store(files)
 
 
@@ -124,13 +150,14 @@ def rename_volume(walk, volume, name):
 
 
 def own_volume(walk, instance):
+    """One of them."""
     if not instance.attached:
         walk.take("attach_volume", instance)
-    return walk.model.volume(instance.attached)
+    return walk.dice.choice(walk.model.volumes_of(instance))
 
 
 def free_members(walk, instance):
-    """The other members to which the instance's volume can follow it."""
+    """The other members to which the instance's volumes can follow it."""
     return [one for one in walk.members if one != instance.member and not walk.model.meets_namesake(instance, one)]
 
 
@@ -138,15 +165,17 @@ def has_namesake(walk, instance):
     return any(walk.model.meets_namesake(instance, one) for one in walk.members)
 
 
-def give_unique_name(walk, instance):
-    """To its volume."""
-    rename_volume(walk, walk.model.volume(instance.attached), walk.new_name("v"))
+def give_unique_names(walk, instance):
+    """To its volumes."""
+    for volume in walk.model.volumes_of(instance):
+        if walk.model.namesakes(volume):
+            rename_volume(walk, volume, walk.new_name("v"))
 
 
 def allow_leaving(walk, instance):
-    """Returns the members that can take the instance. If there is none, its volume first gets a name of its own."""
+    """Returns the members that can take the instance. If there is none, its volumes first get names of their own."""
     if not free_members(walk, instance):
-        give_unique_name(walk, instance)
+        give_unique_names(walk, instance)
         walk.take("update_replicas", instance)
     return free_members(walk, instance)
 
@@ -180,4 +209,4 @@ def admit(walk, copy, keep=True):
         if copy.attached and markers.update(walk):
             checks.check_data(walk)
     if not (keep and room):
-        delete(walk, copy, with_volume=True)
+        delete(walk, copy, with_volumes=True)

@@ -66,7 +66,7 @@ def launch_with_filled_volume(walk, instance):
         volume.name = walk.new_name("v")
     walk.covey(f"{line} {volume.name}:/data")
     walk.covey(f"image delete {alias}")
-    twin.running, twin.attached = True, volume.identity
+    twin.running, twin.attached = True, {volume.device: volume.identity}
     walk.model.instances.append(twin)
     walk.model.volumes.append(volume)
     checks.publish(walk, twin)

@@ -33,20 +33,22 @@ def import_command(copy, stored=None):
     return f"{command} {copy} --storage {copy.pool} --target {copy.member}"
 
 
-def import_without_volume(walk, instance, volume, stored=None):
-    """The backup's disk names a volume, which is input. The import attaches a volume of that name only if nobody owns
-    it. The arguments show both objects at the time of the backup."""
-    model = walk.model
-    place = names.place_instance(walk, **({"member": volume.member, "project": instance.project}
+def import_without_volumes(walk, saved, stored=None):
+    """The backup's disks name volumes, which is input. The import attaches a volume of such a name only if nobody owns
+    it. `saved` is a result of Model.save()."""
+    def find(volume):
+        key = model.volume_project(place["project"]), volume.pool, volume.name
+        return next((one for one in model.volumes if one.key == key and one.is_on(place["member"])), None)
+    model, (instance, *volumes) = walk.model, saved
+    place = names.place_instance(walk, **({"member": instance.member, "project": instance.project}
                                           if walk.dice.random() < 0.7 else {}))
-    key = model.volume_project(place["project"]), volume.pool, volume.name
-    found = next((one for one in model.volumes if one.key == key and one.is_on(place["member"])), None)
-    line = import_command(instance.twin(**place), stored)
-    if not found or model.users(found):
-        walk.refused(refusals.FOREIGN if found else refusals.MISSING, line)
-    elif found.block == volume.block:
+    found, line = {one: find(one) for one in volumes}, import_command(instance.twin(**place), stored)
+    if reasons := [refusals.FOREIGN if one else refusals.MISSING for one in found.values()
+                   if not one or model.users(one)]:
+        walk.refused("|".join(reasons), line)
+    elif all((old.block, old.device) == (new.block, new.device) for old, new in found.items()):
         walk.covey(line)
-        copy = model.add_sharer(instance, found, place=place)
+        copy = model.add_twin(instance, place=place, shared={old.identity: new.identity for old, new in found.items()})
         actions.start(walk, copy)
         checks.check_all(walk)
         actions.delete(walk, copy)

@@ -106,7 +106,8 @@ def concurrent_requests(walk, instance):
     """Each request that succeeds has its whole effect, and each other one has none."""
     require(instance.kind != guests.MACHINE)
     actions.start(walk, instance)
-    before, volume, snapshot = settings(walk, instance), walk.model.volume(instance.attached), walk.new_name("s")
+    before, snapshot = settings(walk, instance), walk.new_name("s")
+    volume = walk.dice.choice(walk.model.volumes_of(instance) or [None])
     requests = {"limit": ("PATCH", instance.url(), {"config": {"limits.processes": "500"}}),
                 "device": ("PATCH", instance.url(), {"devices": {"scratch": SCRATCH}}),
                 "note": ("PATCH", instance.url(), {"config": {"user.note": snapshot}}),
@@ -184,8 +185,9 @@ def stop_or_destroy_beside_requests(walk, instance):
     if method == "DestroyInstance":
         refused(404, "not found", walk.rest.get, twin.url())
         walk.model.instances.remove(twin)
-        if volume := walk.model.volume(twin.attached):
+        for volume in walk.model.volumes_of(twin):
             volume.member = find_member(walk, volume)
+        for volume in walk.model.volumes_of(twin):
             actions.admit(walk, volume, keep=False)
         return
     record = walk.rest.get(twin.url())

@@ -9,7 +9,7 @@ from harness import RestError
 from overlay_cluster import NAME
 
 from . import guests, markers, names
-from .model import UNNAMED
+from .model import DEVICES, UNNAMED
 from .session import ADDRESS
 
 SECONDS = 90
@@ -48,20 +48,22 @@ def list_names(walk, disk, kind):
     return sorted(name for name in listed if not name.startswith("last-contents-"))
 
 
-def attached_volume(record):
-    """The pool and name. An instance may have a device of the type none instead of a volume that was left out."""
-    device = record["devices"].get("data", {"type": "none"})
-    return None if device["type"] == "none" else (device["pool"], device["source"])
+def attached_volumes(record):
+    """The pools and names, by device. One of the type none may stand for a volume that was left out."""
+    devices = record["expanded_devices"] or record["devices"]  # a snapshot from another server has only the latter
+    return {name: (device["pool"], device["source"]) for name, device in devices.items()
+            if name in DEVICES and device["type"] != "none"}
 
 
 def read_volume_names(model, listed):
     """Reads the names that covey has chosen for new volumes from the devices of their instances."""
     for instance in model.instances:
-        volume, record = model.volume(instance.attached), listed.get(instance.key)
-        if volume and volume.name == UNNAMED and record and attached_volume(record):
-            volume.pool, volume.name = attached_volume(record)
-            assert not model.is_taken(volume), \
-                f"the new instance {instance.name} attaches the existing volume {volume}, and none of its own"
+        found = attached_volumes(listed[instance.key]) if instance.key in listed else {}
+        for volume in model.volumes_of(instance):
+            if volume.name == UNNAMED and volume.device in found:
+                volume.pool, volume.name = found[volume.device]
+                assert not model.is_taken(volume), \
+                    f"the new instance {instance.name} attaches the existing volume {volume}, and none of its own"
 
 
 def read_snapshot_name(volume, listed):
@@ -71,14 +73,14 @@ def read_snapshot_name(volume, listed):
 
 
 def wrong_objects(walk, model):
-    def source(volume):
-        return volume and (volume.pool, volume.name)
+    def sources(instance):
+        return {one.device: (one.pool, one.name) for one in model.volumes_of(instance)}
     listed = list_instances(walk)
     read_volume_names(model, listed)
-    found = {(one["location"], *key): (one["expanded_devices"]["root"]["pool"], one["status"], attached_volume(one))
+    found = {(one["location"], *key): (one["expanded_devices"]["root"]["pool"], one["status"], attached_volumes(one))
              for key, one in listed.items()}
-    expected = {(one.member, *one.key): (one.pool, "Running" if one.running else "Stopped",
-                                         source(model.volume(one.attached))) for one in model.instances}
+    expected = {(one.member, *one.key): (one.pool, "Running" if one.running else "Stopped", sources(one))
+                for one in model.instances}
     for pool in sorted(set(walk.hosts.file_pools)):
         volumes = walk.rest.get(f"/1.0/storage-pools/{pool}/volumes/custom?recursion=1&all-projects=true")
         found |= {(one["location"], one["project"], pool, one["name"]): "a volume"
@@ -95,12 +97,15 @@ def wrong_lists(walk, disk):
 
 
 def wrong_volumes_of_snapshots(walk, model, instance):
-    """A snapshot shows the present name of its volume. Only a restore shows what it does without that volume."""
-    expected = {name: volume and (volume.pool, volume.name) for name, one in instance.snapshots.items()
-                if model.reaches(instance, volume := model.volume(one.attached)) or not one.attached}
+    """A snapshot shows the present names of its volumes. Only a restore shows what it does without such a volume."""
+    expected = {(name, device): volume and (volume.pool, volume.name)
+                for name, one in instance.snapshots.items() for device in DEVICES
+                if model.reaches(instance, volume := model.volume(one.attached.get(device)))
+                or device not in one.attached}
     listed = walk.rest.get(f"{instance.url('/snapshots')}&recursion=1") if expected else []
-    return [f"the volume of {instance.name}/{text}" for text in
-            differences({one["name"]: attached_volume(one) for one in listed if one["name"] in expected}, expected)]
+    found = {(one["name"], device): source for one in listed for device, source in attached_volumes(one).items()}
+    return [f"in the snapshots of {instance.name}, {text}"
+            for text in differences({key: found.get(key) for key in expected}, expected)]
 
 
 def wrong_ports(walk, model):

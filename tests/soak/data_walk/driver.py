@@ -2,12 +2,13 @@
 import contextlib
 
 from . import (actions, application_steps, backup_steps, cancel_steps, change_steps, checks, failover_steps,
-               fault_steps, import_steps, instance_steps, namesake_steps, sharing_steps, target_steps, volume_steps)
+               fault_steps, import_steps, instance_steps, namesake_steps, server_steps, sharing_steps, target_steps,
+               volume_steps)
 from .session import Walk
 
 # Importing these registers their steps.
 STEP_MODULES = (instance_steps, volume_steps, application_steps, backup_steps, target_steps, import_steps,
-                failover_steps, fault_steps, change_steps, cancel_steps, namesake_steps, sharing_steps)
+                failover_steps, fault_steps, change_steps, cancel_steps, namesake_steps, sharing_steps, server_steps)
 MACHINE_SEEDS = 10  # multiples of this have a virtual machine, whose steps take ten times as long
 
 

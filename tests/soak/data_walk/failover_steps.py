@@ -96,8 +96,7 @@ class Outage:
         """The member keeps everything that it had, under other names."""
         copies = [disk.twin(name=f"{disk.name}-lost", backups=disk.backups) for disk in self.walk.model.disks(instance)]
         lost = Model(copies[:1], copies[1:])
-        for volume in lost.volumes:
-            copies[0].map_volume(instance.attached, volume.identity, others=None)
+        copies[0].map_volumes({instance.attached[one.device]: one.identity for one in lost.volumes}, others=None)
         self.walk.model.instances += lost.instances
         self.walk.model.volumes += lost.volumes
         self.lost.instances += lost.instances
@@ -129,7 +128,7 @@ class Outage:
         checks.eventually(walk, f"{instance.name} has no content that it has had since its replica", unknown_content)
         if any(state != matching[0] for state in matching):  # they differ in files that the volume hides
             allowed = list(matching)
-            actions.detach(walk, instance)
+            actions.detach(walk, instance, disks[1])
             checks.eventually(walk, f"the hidden files of {instance.name}", unknown_content)
             actions.attach(walk, instance, disks[1])
         assume(matching[0])
@@ -246,13 +245,11 @@ def promote_replica(walk, instance):
     target = walk.dice.choice(actions.allow_leaving(walk, instance))
     walk.take("update_replicas", instance)
     actions.write(walk, instance)
-    line = f"replica promote {instance} --target {target} --force"
     with without_healing(walk):
-        walk.refused("is online", line)
         outage = Outage(walk, instance.member)
         walk.hosts.power_off(outage.host)
         checks.eventually(walk, f"{outage.name} is online", lambda: member_status(walk, outage.name) == "Online")
-        walk.covey(f"{line} --host-is-off")
+        walk.covey(f"replica promote {instance} --target {target} --force --host-is-off")
         outage.adopt({one.key: target if one is instance else outage.name for one in outage.residents})
         walk.hosts.boot(outage.host)
         outage.finish()

@@ -126,6 +126,6 @@ def ask_doctor(walk, _):
     for instance in walk.model.instances:
         actions.start(walk, instance)
         if actions.has_namesake(walk, instance):  # it would lack a replica
-            actions.give_unique_name(walk, instance)
+            actions.give_unique_names(walk, instance)
     walk.covey(f"cluster wait --timeout {checks.MACHINE_SECONDS}")
     checks.eventually(walk, "the doctor's report", lambda: checks.problems(walk))

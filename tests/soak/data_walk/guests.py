@@ -1,8 +1,10 @@
 """The images of the walk, and the changes that their guests make.
 
-A guest keeps files in /work, on its root disk, and in /data, where a volume may be attached. It serves both directories
-as one tar archive over HTTP. The block volume of a machine holds /data as a tar archive.
+A guest keeps files in /work, on its root disk, and in /data, where a volume may be attached. A container can have a
+second volume at /more/data. The guest serves these directories as one tar archive over HTTP. The block volume of a
+machine holds /data as a tar archive.
 """
+import hashlib
 import io
 import json
 import pathlib
@@ -33,7 +35,7 @@ LEASE = """#!/bin/sh
 [ "$1" = bound ] && ip address add $ip/24 dev eth0 && ip route add default via $router
 """
 # Unpacks the disk that has no partitions into a new directory, and enters that.
-OPEN_BLOCK_VOLUME = """cd $(mktemp -d -p /run); trap "rm -r $PWD" EXIT; mkdir data; disk=
+OPEN_BLOCK_VOLUME = """cd $(mktemp -d -p /run); trap "rm -r $PWD" EXIT; mkdir data more; disk=
 for name in /dev/sd?; do [ -e ${name}1 ] || disk=$name; done
 [ -z "$disk" ] || dd if=$disk bs=128k count=1 iflag=direct 2>/dev/null | tar -x 2>/dev/null || true
 """
@@ -41,7 +43,7 @@ CLOSE_BLOCK_VOLUME = 'tar -cf archive data; dd if=archive of="$disk" bs=128k ofl
 REPORT = """#!/bin/sh
 printf 'Content-Type: application/x-tar\\r\\n\\r\\n'
 {}
-tar -c work data
+tar -c work data more
 """
 
 
@@ -59,7 +61,7 @@ class File(typing.NamedTuple):
 def _container_image(kind):
     entries = [entry("metadata.yaml", f"architecture: {platform.machine()}\ncreation_date: {MTIME}\n"),
                directory("rootfs"), *base_entries("rootfs/"),
-               *(directory(f"rootfs/{name}") for name in "work data sbin dev proc sys www/cgi-bin".split()),
+               *(directory(f"rootfs/{name}") for name in "work data more sbin dev proc sys www/cgi-bin".split()),
                *(link(f"rootfs/bin/{name}", "busybox") for name in "chmod chown dd mv sync tar udhcpc".split()),
                entry("rootfs/www/cgi-bin/files", REPORT.format("cd /"), mode=0o755)]
     if kind == APPLICATION:
@@ -133,6 +135,17 @@ def choose_change(dice, files, parent, stage, token):
         "mode": (f"chmod {file.mode ^ 0o044:o} {path}", {"mode": file.mode ^ 0o044}),
         "owner": (f"chown {file.owner + 1} {path}", {"owner": file.owner + 1})}[kind]
     return command, files | {path: file._replace(**fields)}
+
+
+def comparison(kind, files):
+    """A script that succeeds only in a guest without a network that has exactly these files."""
+    lines = [f"{OPEN_BLOCK_VOLUME}cp -a /work ." if kind == MACHINE else "cd /",
+             '[ "$(ls /sys/class/net)" = lo ]',
+             f"[ $(busybox find work data more ! -type d ! -name {STAGE} | busybox wc -l) = {len(files)} ]"]
+    for path, file in files.items():
+        lines.append(f"[ $(busybox readlink {path}) = {file.target} ]" if file.target
+                     else f'[ "$(busybox sha1sum <{path})" = "{hashlib.sha1(file.data).hexdigest()}  -" ]')
+    return "\n".join(lines)
 
 
 def fetch_files(client, address, port):

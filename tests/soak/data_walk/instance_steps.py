@@ -1,6 +1,6 @@
 """Steps that change or copy an instance."""
-from . import actions, checks, guests, names, refusals
-from .model import UNNAMED, Instance, Snapshot, new_identity
+from . import actions, checks, guests, names, profiles, refusals
+from .model import UNNAMED, Instance, Snapshot, attachments, new_identity
 from .session import require, step
 
 ROOT_ONLY = " --disk-volumes=root"
@@ -27,7 +27,7 @@ def launch(walk, _):
 
 @step(2)
 def delete(walk, instance):
-    actions.delete(walk, instance, with_volume=walk.dice.random() < 0.3)
+    actions.delete(walk, instance, with_volumes=walk.dice.random() < 0.3)
 
 
 @step(22, degraded=True)
@@ -122,17 +122,16 @@ def move_to_project(walk, instance):
                    walk.dice.choice(destinations(walk, instance)))
 
 
-def record_snapshot(walk, instance, name, with_volume):
-    instance.snapshots[name] = Snapshot(instance.files, instance.attached)
-    if with_volume and instance.attached:
-        volume = walk.model.volume(instance.attached)
-        instance.snapshots[name].instant = instant = new_identity()
+def record_snapshot(walk, instance, name, volumes):
+    instant = new_identity() if volumes else None
+    instance.snapshots[name] = Snapshot(instance.files, instance.attached, instant)
+    for volume in volumes:
         volume.snapshots[UNNAMED] = Snapshot(volume.files, instant=instant)
 
 
-def take_snapshot(walk, instance, name, with_volume=True):
-    walk.covey(f"snapshot {instance} {name}" + ROOT_ONLY * (not with_volume))
-    record_snapshot(walk, instance, name, with_volume)
+def take_snapshot(walk, instance, name, with_volumes=True):
+    walk.covey(f"snapshot {instance} {name}" + ROOT_ONLY * (not with_volumes))
+    record_snapshot(walk, instance, name, walk.model.volumes_of(instance) if with_volumes else [])
 
 
 @step(12, atomic=True, degraded=True)
@@ -144,7 +143,7 @@ def snapshot(walk, instance):
 @step(3, atomic=True, degraded=True)
 def snapshot_root(walk, instance):
     require(instance.attached and len(instance.snapshots) < actions.SNAPSHOTS_MAX)
-    take_snapshot(walk, instance, walk.new_name("s"), with_volume=False)
+    take_snapshot(walk, instance, walk.new_name("s"), with_volumes=False)
 
 
 @step(5, degraded=True)
@@ -159,22 +158,23 @@ def snapshot_unsynced(walk, instance):
     actions.run_script(walk, instance, "sync")
 
 
-def remove_snapshot(walk, instance, name, with_volume=True):
-    """The volume's snapshot stays while a copy of the instance's snapshot has it too."""
-    def volumes_of(owner, snapshot):
-        found = [walk.model.volume(snapshot.attached), walk.model.volume(owner.attached)]
+def remove_snapshot(walk, instance, name, with_volumes=True):
+    """A volume's snapshot stays while a copy of the instance's snapshot has it too."""
+    def volumes_of(owner, snapshot, device):
+        found = [walk.model.volume(holder.attached.get(device)) for holder in (snapshot, owner)]
         return [one for one in found if one and one.companion(snapshot)]
-    walk.covey(f"delete {instance}/{name}" + ROOT_ONLY * (not with_volume))
+    walk.covey(f"delete {instance}/{name}" + ROOT_ONLY * (not with_volumes))
     saved = instance.snapshots.pop(name)
-    volume = next((one for one in volumes_of(instance, saved) if walk.model.reaches(instance, one)), None)
-    if with_volume and volume and not any(one.instant == saved.instant and volume in volumes_of(owner, one)
-                                          for owner in walk.model.instances for one in owner.snapshots.values()):
-        del volume.snapshots[volume.companion(saved)]
+    for device in saved.attached if with_volumes else ():
+        volume = next((one for one in volumes_of(instance, saved, device) if walk.model.reaches(instance, one)), None)
+        if volume and not any(one.instant == saved.instant and volume in volumes_of(owner, one, device)
+                              for owner in walk.model.instances for one in owner.snapshots.values()):
+            del volume.snapshots[volume.companion(saved)]
 
 
 @step(4, atomic=True, degraded=True)
 def delete_snapshot(walk, instance):
-    remove_snapshot(walk, instance, any_snapshot(walk, instance), with_volume=walk.dice.random() < 0.7)
+    remove_snapshot(walk, instance, any_snapshot(walk, instance), with_volumes=walk.dice.random() < 0.7)
 
 
 @step(2, degraded=True)
@@ -184,21 +184,26 @@ def rename_snapshot(walk, instance):
     instance.snapshots[new_name] = instance.snapshots.pop(name)
 
 
-def roll_back(walk, instance, name, with_volume=True):
+def volumes_after_restore(walk, instance, name):
+    return walk.model.volumes_after_restore(instance, instance.snapshots[name],
+                                            profiles.withdrawn_devices(walk, instance, name))
+
+
+def roll_back(walk, instance, name, with_volumes=True):
     """A volume that another instance uses is never rolled back."""
-    saved, line = instance.snapshots[name], f"restore {instance} {name}" + ROOT_ONLY * (not with_volume)
-    volume = walk.model.volume_after_restore(instance, saved)
-    require(not (walk.away and volume and walk.model.namesakes(volume)))  # see names.is_free()
-    is_included = with_volume and saved.instant and volume and walk.model.users(volume) in ([], [instance])
-    companion = is_included and volume.companion(saved)
-    if is_included and not companion and volume.identity == saved.attached:
+    saved, line = instance.snapshots[name], f"restore {instance} {name}" + ROOT_ONLY * (not with_volumes)
+    volumes = volumes_after_restore(walk, instance, name)
+    require(not (walk.away and any(map(walk.model.namesakes, volumes))))  # see names.is_free()
+    included = [one for one in volumes if with_volumes and saved.instant and walk.model.users(one) in ([], [instance])]
+    if any(not one.companion(saved) and one.identity in saved.attached.values() for one in included):
         walk.refused(refusals.NO_COMPANION, line)
         return
     walk.covey(line)
     instance.store(saved.files)
-    instance.attached = volume and volume.identity
-    if companion:
-        volume.store(volume.snapshots[companion].files)
+    instance.attached = attachments(volumes)
+    for volume in included:
+        if companion := volume.companion(saved):
+            volume.store(volume.snapshots[companion].files)
 
 
 @step(6, atomic=True, degraded=True)
@@ -208,10 +213,10 @@ def restore(walk, instance):
 
 @step(10, degraded=True)
 def write_and_restore(walk, instance):
-    """The write makes both disks differ from their snapshots."""
+    """The write makes all disks differ from their snapshots."""
     name = walk.dice.choice(require(sorted(name for name, one in instance.snapshots.items() if one.attached)))
     actions.write(walk, instance)
-    roll_back(walk, instance, name, with_volume=walk.dice.random() < 0.7)
+    roll_back(walk, instance, name, with_volumes=walk.dice.random() < 0.7)
 
 
 def expect_copy(walk, instance, with_snapshots=True, **fixed):
@@ -232,6 +237,15 @@ def copy(walk, instance):
     actions.admit(walk, create_copy(walk, instance, walk.dice.random() < 0.8))
 
 
+@step(2)
+def copy_without_profiles(walk, instance):
+    """The copy still gets the volumes that come from a profile."""
+    require(profiles.inherited_devices(walk.rest.get(instance.url())))
+    twin, line = expect_copy(walk, instance)
+    walk.covey(f"{line} --profile default")
+    actions.admit(walk, twin)
+
+
 @step(0.5, atomic=True)
 def copy_and_keep(walk, instance):
     """A later step, or the final checks, will start the copy."""
@@ -242,10 +256,10 @@ def copy_and_keep(walk, instance):
 def create_from_snapshot(walk, instance, name):
     """A volume that the snapshot lacks is copied with its present content."""
     saved = instance.snapshots[name]
-    if volume := walk.model.volume_after_restore(instance, saved):
-        volume = volume.copy(files=volume.snapshots.get(volume.companion(saved), volume).files, snapshots={})
-    root = instance.copy(files=saved.files, attached=volume and volume.identity, snapshots={})
-    twin = walk.model.add_twin(root, volume, place=names.place_instance(walk))
+    volumes = [one.copy(files=one.snapshots.get(one.companion(saved), one).files, snapshots={})
+               for one in volumes_after_restore(walk, instance, name)]
+    root = instance.copy(files=saved.files, attached=attachments(volumes), snapshots={})
+    twin = walk.model.add_twin(root, *volumes, place=names.place_instance(walk))
     walk.covey(copy_command(f"{instance}/{name}", twin))
     return twin
 
@@ -256,11 +270,11 @@ def copy_snapshot(walk, instance):
 
 
 def expect_refresh(walk, instance, twin):
-    refreshed, volume = instance.copy(), walk.model.volume(instance.attached)
-    if volume and not twin.attached:
-        twin.attached = walk.model.add_volume_for(twin, volume).identity
-    refreshed.map_volume(instance.attached, twin.attached)
-    for source, copy in zip([refreshed, volume], walk.model.disks(twin)):
+    refreshed, volumes = instance.copy(), walk.model.volumes_of(instance)
+    twin.attached = twin.attached | attachments(walk.model.add_volume_for(twin, one) for one in volumes
+                                                if one.device not in twin.attached)
+    refreshed.map_volumes({one.identity: twin.attached[one.device] for one in volumes})
+    for source, copy in zip([refreshed, *volumes], walk.model.disks(twin), strict=True):
         copy.store(source.files)
         copy.snapshots = source.copy().snapshots
 
@@ -306,7 +320,7 @@ def rebuild(walk, instance):
 
 @step(6, atomic=True, ceph=False)
 def update_replicas(walk, instance):
-    """A member with a namesake of the instance's volume gets no replica."""
+    """A member with a namesake of one of the instance's volumes gets no replica."""
     if actions.has_namesake(walk, instance):
         require(actions.free_members(walk, instance))
         walk.refused("Only 1 of 2 replicas", f"replica update {instance}")
@@ -340,6 +354,6 @@ def verify_replicas(walk, instance):
     if actions.has_namesake(walk, instance):
         if actions.free_members(walk, instance):
             check_usable_replicas(walk, instance)
-        actions.give_unique_name(walk, instance)
+        actions.give_unique_names(walk, instance)
     check_usable_replicas(walk, instance)
     walk.covey(f"replica verify {instance}")

@@ -1,4 +1,5 @@
-"""What the cluster must contain. This is plain data, which a step may copy. Dictionaries of files never change.
+"""What the cluster must contain. This is plain data, which a step may copy. Dictionaries of files, and of
+attached volumes, never change.
 
 Names are reused all the time, so one object refers to another only by its `identity`.
 """
@@ -9,6 +10,7 @@ import time
 CEPH, CEPHFS = "ceph", "cephfs"  # the shared pools
 UNNAMED = "?"  # the name of a volume, or of a volume's snapshot, that covey chooses and the next check reads
 UNREACHABLE = -1  # in a copy's snapshots, the identity of a volume that was not copied
+DEVICES = {"data": "", "more": "more/"}  # the disks for volumes, each with the parent of its mount point "data"
 new_identity = itertools.count(1).__next__
 
 
@@ -21,8 +23,8 @@ class Project:
 @dataclasses.dataclass
 class Snapshot:
     files: dict
-    attached: int | None = None  # the volume that the instance had
-    instant: int | None = None  # equal in the snapshots of an instance and its volume that were taken together
+    attached: dict = dataclasses.field(default_factory=dict)  # as the instance had
+    instant: int | None = None  # equal in the snapshots of an instance and its volumes that were taken together
     created: float = dataclasses.field(default_factory=time.time)
 
 
@@ -64,6 +66,7 @@ class Disk:
 @dataclasses.dataclass(eq=False)
 class Volume(Disk):
     block: bool = False
+    device: str = "data"  # the only one that ever attaches it
 
     @property
     def key(self):
@@ -74,6 +77,11 @@ class Volume(Disk):
     def location(self):
         """A shared volume belongs to no member, so its `member` has no meaning."""
         return "" if self.shared else self.member
+
+    @property
+    def disk_options(self):
+        path = {} if self.block else {"path": f"/{DEVICES[self.device]}data"}
+        return {"pool": self.pool, "source": self.name} | path
 
     def is_on(self, member):
         return self.location in ("", member)
@@ -97,7 +105,7 @@ class Volume(Disk):
 class Instance(Disk):
     kind: str = ""
     running: bool = False
-    attached: int | None = None  # the identity of its volume
+    attached: dict = dataclasses.field(default_factory=dict)  # the identities of its volumes, by device
     port: int = 0  # on the published address, once it has run
 
     @property
@@ -111,11 +119,14 @@ class Instance(Disk):
     def copy(self, **changes):
         return super().copy(**({"running": False, "port": 0} | changes))
 
-    def map_volume(self, former, new, others=UNREACHABLE):
-        """In a copy. With others=None, the snapshots keep their other volumes."""
+    def map_volumes(self, new, others=UNREACHABLE):
+        """In a copy. `new` has the new identities by the former ones. With others=None, all other volumes stay."""
         for holder in (self, *self.snapshots.values()):
-            if holder.attached:
-                holder.attached = new if holder.attached == former else others or holder.attached
+            holder.attached = {device: new.get(former, others or former) for device, former in holder.attached.items()}
+
+    def keep_attached(self):
+        """In a copy whose snapshots can refer only to the volumes that it attaches."""
+        self.map_volumes({one: one for one in self.attached.values()})
 
     def url(self, path=""):
         return f"/1.0/instances/{self.name}{path}?project={self.project}"
@@ -125,11 +136,19 @@ class Instance(Disk):
         return f"--project {self.project} {self.name}"
 
 
+def visible_files(instance, *volumes):
+    """A volume at /data hides what the root disk has there."""
+    hides = any(one.device == "data" for one in volumes)
+    return ({path: file for path, file in instance.files.items() if not (hides and path.startswith("data/"))}
+            | {DEVICES[one.device] + path: file for one in volumes for path, file in one.files.items()})
+
+
 @dataclasses.dataclass(eq=False)
 class BackupSet:
     target: str
     project: Project
-    disks: dict  # by key, each a result of copy(): an instance, and then any volume that was backed up with it
+    disks: dict  # by key, each a result of copy(): an instance, and then the volumes that were backed up with it
+    has_inherited_disks: bool
 
     @property
     def key(self):
@@ -140,13 +159,13 @@ class BackupSet:
         return self.disks[self.key]
 
     @property
-    def volume(self):
-        return next((disk for disk in self.disks.values() if isinstance(disk, Volume)), None)
+    def volumes(self):
+        return list(self.disks.values())[1:]
 
     def restored(self):
-        """The disks after a restore in place. Snapshots that come back can refer only to the volume of the set."""
+        """The disks after a restore in place."""
         disks = [disk.copy() for disk in self.disks.values()]
-        disks[0].map_volume(self.instance.attached, self.instance.attached)
+        disks[0].keep_attached()
         return disks
 
 
@@ -161,13 +180,16 @@ class Model:
         return next((one for one in self.volumes if one.identity == identity), None)
 
     def users(self, volume):
-        return [one for one in self.instances if one.attached == volume.identity]
+        return [one for one in self.instances if volume.identity in one.attached.values()]
 
     def on(self, member):
         return [one for one in self.instances if one.member == member]
 
+    def volumes_of(self, instance):
+        return [self.volume(identity) for _, identity in sorted(instance.attached.items())]
+
     def disks(self, instance):
-        return [instance, self.volume(instance.attached)] if instance.attached else [instance]
+        return [instance, *self.volumes_of(instance)]
 
     def volume_project(self, project):
         return project if self.projects[project].has_volumes else "default"
@@ -184,20 +206,19 @@ class Model:
         return any(one.is_on(volume.member) for one in self.namesakes(volume))
 
     def meets_namesake(self, instance, member, project=None):
-        """Whether another volume has the place to which the instance's volume would follow it."""
-        volume = self.volume(instance.attached)
-        return bool(volume) and self.is_taken(
-            volume.copy(member=member, project=self.volume_project(project or instance.project)))
+        """Whether another volume has a place to which one of the instance's volumes would follow it."""
+        return any(self.is_taken(volume.copy(member=member, project=self.volume_project(project or instance.project)))
+                   for volume in self.volumes_of(instance))
 
     def place(self, instance, member, project=None):
         assert not self.meets_namesake(instance, member, project), \
             f"{instance.name} is on {member}, where another volume has the name of its own"
         instance.member, instance.project = member, project or instance.project
-        for volume in self.disks(instance)[1:]:
+        for volume in self.volumes_of(instance):
             volume.member, volume.project = member, self.volume_project(instance.project)
 
     def save(self, disk):
-        """What a backup or a copy has: a volume, or an instance and then its volume."""
+        """What a backup or a copy has: a volume, or an instance and then its volumes."""
         return [one.copy() for one in ([disk] if isinstance(disk, Volume) else self.disks(disk))]
 
     def add_volume_for(self, instance, original):
@@ -205,39 +226,33 @@ class Model:
         self.volumes.append(own)
         return own
 
-    def add_twin(self, instance, volume=None, *, place):
-        """Adds a new instance with this data, and with a volume of its own."""
+    def add_twin(self, instance, *volumes, place, shared=None):
+        """Adds a new instance with this data, and with copies of these volumes. `shared` has the identities of the
+        existing volumes that it attaches instead of the others."""
         twin = instance.twin(**place)
         self.instances.append(twin)
-        if volume:
-            twin.map_volume(volume.identity, self.add_volume_for(twin, volume).identity)
-        else:
-            twin.map_volume(None, None)
+        twin.map_volumes({one.identity: self.add_volume_for(twin, one).identity for one in volumes} | (shared or {}))
         return twin
 
-    def add_sharer(self, instance, volume, *, place):
-        """Adds a new instance with this data, which attaches an existing volume."""
-        twin = instance.twin(**place)
-        twin.map_volume(instance.attached, volume.identity)
-        self.instances.append(twin)
-        return twin
-
-    def volume_after_restore(self, instance, snapshot):
-        """The instance keeps its present disk if the snapshot's volume is gone, out of reach, or another instance's."""
-        former = self.volume(snapshot.attached)
-        if not snapshot.attached or (self.reaches(instance, former)
-                                     and (instance in self.users(former) or not self.users(former))):
-            return former
-        return self.volume(instance.attached)
+    def volumes_after_restore(self, instance, snapshot, withdrawn):
+        """The instance keeps its present disk if the snapshot's volume is gone, out of reach, or another instance's,
+        and for the `withdrawn` devices, whose profiles no longer attach that volume."""
+        def choose(device, former):
+            if (device not in withdrawn and self.reaches(instance, former)
+                    and (instance in self.users(former) or not self.users(former))):
+                return former
+            return self.volume(instance.attached.get(device))
+        chosen = (choose(device, self.volume(identity)) for device, identity in sorted(snapshot.attached.items()))
+        return [one for one in chosen if one]
 
     def remove(self, instance):
-        """With its volume."""
-        self.volumes = [one for one in self.volumes if one.identity != instance.attached]
+        """With its volumes."""
+        self.volumes = [one for one in self.volumes if one.identity not in instance.attached.values()]
         self.instances.remove(instance)
 
     def visible_files(self, instance):
-        """A volume hides what the root disk has in /data."""
-        if not instance.attached:
-            return instance.files
-        return ({path: file for path, file in instance.files.items() if not path.startswith("data/")}
-                | self.volume(instance.attached).files)
+        return visible_files(*self.disks(instance))
+
+
+def attachments(volumes):
+    return {one.device: one.identity for one in volumes}

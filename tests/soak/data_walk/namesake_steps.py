@@ -1,5 +1,5 @@
 """Steps that give the name of an instance, a volume or a project to another one, and then use the references to it."""
-from . import actions, checks, guests, instance_steps, names, target_steps
+from . import actions, checks, guests, instance_steps, names, profiles, refusals, target_steps
 from .actions import own_volume
 from .model import Instance, Volume
 from .session import require, step
@@ -17,7 +17,7 @@ def create_user(walk, volume, **fixed):
 
 
 def namesake_of(volume, member):
-    return Volume(volume.name, member, volume.pool, volume.project, block=volume.block)
+    return Volume(volume.name, member, volume.pool, volume.project, block=volume.block, device=volume.device)
 
 
 @step(2)
@@ -36,14 +36,32 @@ def meet_namesake(walk, instance):
 
 
 @step(2)
+def offer_namesake_by_profile(walk, instance):
+    """A profile names the instance's volume, but was made for a namesake on another member. It gives no other instance
+    the volume."""
+    volume = own_volume(walk, instance) if instance.kind != guests.MACHINE else None
+    if not volume or volume.shared or volume.project != "default" or walk.model.namesakes(volume):
+        return
+    namesake = actions.create_volume(walk, namesake_of(volume, walk.another(walk.members, instance.member)))
+    profile = profiles.create(walk, namesake)
+    other = Instance(kind=guests.APPLICATION, **names.place_instance(walk, member=instance.member, project="default"))
+    walk.refused(refusals.FOREIGN, f"init {other.kind} {other} --target {other.member} -p default -p {profile}")
+    actions.create(walk, other)
+    walk.refused(refusals.FOREIGN, f"profile add {other} {profile}")
+    checks.check_all(walk)
+    actions.delete(walk, other)
+    actions.delete(walk, namesake)
+
+
+@step(2)
 def restore_after_reuse(walk, instance):
     """The volume of a snapshot is deleted or renamed, and another instance gets a volume of that name."""
     require(instance.kind != guests.MACHINE)
     volume = own_volume(walk, instance)
     name, namesake = walk.new_name("s"), namesake_of(volume, instance.member)
-    instance_steps.take_snapshot(walk, instance, name, with_volume=walk.dice.random() < 0.5)
+    instance_steps.take_snapshot(walk, instance, name, with_volumes=walk.dice.random() < 0.5)
     checks.check_records(walk)
-    actions.detach(walk, instance)
+    actions.detach(walk, instance, volume)
     if walk.dice.random() < 0.5:
         actions.delete(walk, volume)
     else:
@@ -57,7 +75,7 @@ def restore_after_reuse(walk, instance):
 
 @step(1)
 def restore_copy(walk, instance):
-    """The copy's snapshots lead to the copy's volume."""
+    """The copy's snapshots lead to the copy's volumes."""
     own_volume(walk, instance)
     name = walk.new_name("s")
     instance_steps.take_snapshot(walk, instance, name)
@@ -73,17 +91,17 @@ def restore_copy(walk, instance):
 
 @step(1)
 def recover_after_reuse(walk, instance):
-    """The instance is deleted with its volume, and comes back after another volume has taken that name."""
+    """The instance is deleted with its volumes, and comes back after another volume has taken one of the names."""
     require(instance.kind != guests.MACHINE)
-    own_volume(walk, instance)
+    volume = own_volume(walk, instance)
     walk.take("back_up_to_target", instance)
     saved = walk.model.sets[-1]
-    actions.delete(walk, instance, with_volume=True)
+    actions.delete(walk, instance, with_volumes=True)
     place = {"name": instance.name, "project": instance.project, "member": instance.member, "pool": instance.pool}
-    user = create_user(walk, namesake_of(saved.volume, instance.member), name=walk.new_name("i"))
+    user = create_user(walk, namesake_of(volume, instance.member), name=walk.new_name("i"))
     walk.covey(f"backup restore {saved.target} {saved.key} --project {instance.project}"
                + " --in-place" * walk.dice.randrange(2))
-    restored = walk.model.add_twin(saved.instance, saved.volume, place=place)
+    restored = walk.model.add_twin(*saved.disks.values(), place=place)
     checks.check_all(walk)
     target_steps.delete_set(walk, saved)
     actions.admit(walk, user)

@@ -48,6 +48,7 @@ class Walk(Session):
         super().__init__(seed)
         self.model = Model()
         self.recent_keys = []  # see names.py
+        self.second_server = None  # see server_steps.py
         self.steps = {name: one for name, one in STEPS.items() if one.ceph in (None, on_ceph)}
         self.weights = {name: one.weight for name, one in STEPS.items()} | weights
         self.kinds = [guests.CONTAINER, guests.APPLICATION] + [guests.MACHINE] * with_machine

@@ -1,11 +1,10 @@
-"""Steps that send an instance with its volume to a target of either format, and import, recover or rehearse them."""
-import hashlib
+"""Steps that send an instance with its volumes to a target of either format, and import, recover or rehearse them."""
 import json
 import shlex
 
-from . import actions, guests, names
-from .backup_steps import import_backup, import_without_volume
-from .model import BackupSet
+from . import actions, guests, names, profiles
+from .backup_steps import backup_file, import_backup, import_without_volumes
+from .model import BackupSet, visible_files
 from .session import TARGETS, require, step
 
 SETS_MAX = 3
@@ -29,27 +28,38 @@ def back_up_to_target(walk, instance):
     target, disks = walk.dice.choice(list(TARGETS)), walk.model.disks(instance)
     walk.covey(f"backup create {target} {instance}")
     known = {key for saved in walk.model.sets for key in saved.disks}
-    added = {(one["kind"], one["name"]): one for key, one in list_backups(walk, target).items() if key not in known}
-    wanted = dict(zip(("instance", "volume"), disks))
-    assert set(added) == {(kind, disk.name) for kind, disk in wanted.items()}, f"the target has gained {added}"
+    added = {(one["name"], one["kind"] == "volume" and one["pool"]): one
+             for key, one in list_backups(walk, target).items() if key not in known}
+    wanted = {(disk.name, disk is not instance and disk.pool): disk for disk in disks}
+    assert set(added) == set(wanted), f"the target has gained {added}"
     marks = {(one["format"], one["set"]) for one in added.values()}
-    assert marks == {(TARGETS[target], added["instance", instance.name]["key"])}, f"these are not one set: {added}"
+    assert marks == {(TARGETS[target], added[instance.name, False]["key"])}, f"these are not one set: {added}"
     walk.model.sets.append(BackupSet(target, walk.model.projects[instance.project],
-                                     {added[kind, disk.name]["key"]: disk.copy() for kind, disk in wanted.items()}))
+                                     {added[name]["key"]: disk.copy() for name, disk in wanted.items()},
+                                     bool(profiles.inherited_devices(walk.rest.get(instance.url())))))
 
 
 @step(0.7)
 def import_from_target(walk, _):
     saved = walk.dice.choice(require(walk.model.sets))
     key = walk.dice.choice(list(saved.disks))
-    if key == saved.key and saved.volume:
-        import_without_volume(walk, saved.instance, saved.volume, f"{saved.target} {key}")
+    if key == saved.key and saved.volumes:
+        require(not saved.has_inherited_disks)  # the profiles may have changed
+        import_without_volumes(walk, list(saved.disks.values()), f"{saved.target} {key}")
     else:
         actions.admit(walk, import_backup(walk, [saved.disks[key]], f"{saved.target} {key}"))
 
 
+@step(1)
+def export_from_target(walk, _):
+    """The file has the whole set."""
+    saved = walk.dice.choice(require(walk.model.sets))
+    walk.covey(f"backup export {saved.target} {saved.key} {backup_file()}")
+    actions.admit(walk, import_backup(walk, list(saved.disks.values())))
+
+
 def recover_copy(walk, saved, keep=True):
-    """The copy and its snapshots attach a volume of their own, or none."""
+    """The copy and its snapshots attach only volumes of their own."""
     place = names.place_instance(walk)
     if (place["project"], place["name"]) == saved.instance.key:  # that would be no copy
         place["name"] = walk.new_name("i")
@@ -83,28 +93,14 @@ def recover_in_place(walk, instance):
         disk.snapshots = former.snapshots | disk.snapshots
 
 
-def comparison(saved):
-    """A script that succeeds only in a guest without a network that has exactly the files of the set."""
-    files = saved.instance.files
-    if saved.volume:
-        files = {path: file for path, file in files.items() if not path.startswith("data/")} | saved.volume.files
-    lines = [f"{guests.OPEN_BLOCK_VOLUME}cp -a /work ." if saved.instance.kind == guests.MACHINE else "cd /",
-             '[ "$(ls /sys/class/net)" = lo ]',
-             f"[ $(busybox find work data ! -type d ! -name {guests.STAGE} | busybox wc -l) = {len(files)} ]"]
-    for path, file in files.items():
-        lines.append(f"[ $(busybox readlink {path}) = {file.target} ]" if file.target
-                     else f'[ "$(busybox sha1sum <{path})" = "{hashlib.sha1(file.data).hexdigest()}  -" ]')
-    return "\n".join(lines)
-
-
 @step(3, atomic=True)
 def rehearse(walk, instance):
     """The check after each step finds whatever the rehearsal leaves or changes."""
     newest = sets_of(walk, instance)[-1]
     require(newest.project == walk.model.projects[instance.project])
     require([saved for saved in walk.model.sets if saved.instance.identity == instance.identity][-1:] == [newest])
-    output = walk.covey(f"backup rehearse {newest.target} {instance} --command",
-                        shlex.join(["sh", "-exc", comparison(newest)]))
+    script = guests.comparison(instance.kind, visible_files(*newest.disks.values()))
+    output = walk.covey(f"backup rehearse {newest.target} {instance} --command", shlex.join(["sh", "-exc", script]))
     assert newest.key in output or walk.failures, f"another backup than {newest.key} was rehearsed: {output}"
 
 

@@ -1,7 +1,7 @@
 """Steps that change or copy a custom volume."""
-from . import actions, checks, guests, names, refusals
+from . import actions, checks, guests, instance_steps, names, profiles, refusals
 from .instance_steps import any_snapshot
-from .model import CEPH, CEPHFS, Instance, Snapshot, Volume
+from .model import CEPH, CEPHFS, DEVICES, Instance, Snapshot, Volume
 from .session import require, step
 
 
@@ -10,7 +10,7 @@ def unused_volumes(walk):
 
 
 def choose_volume(walk, instance):
-    return walk.model.volume(instance.attached) or walk.dice.choice(require(unused_volumes(walk)))
+    return walk.dice.choice(walk.model.volumes_of(instance) or require(unused_volumes(walk)))
 
 
 def transfer_arguments(source, destination, snapshot=""):
@@ -21,16 +21,18 @@ def transfer_arguments(source, destination, snapshot=""):
             + f" --destination-target {destination.member}" * (not destination.shared))
 
 
-def create_for(walk, instance):
+def create_for(walk, instance, device="data"):
     block = instance.kind == guests.MACHINE
     place = names.place_volume(walk, block, member=instance.member, project=walk.model.volume_project(instance.project))
-    return actions.create_volume(walk, Volume(block=block, **place))
+    return actions.create_volume(walk, Volume(block=block, device=device, **place))
 
 
 def move(walk, volume, **place):
     """Returns False if a namesake has prevented the move."""
     moved = volume.copy(**place)
     line = f"storage volume move {transfer_arguments(volume, moved)}"
+    if (moved.project, moved.location) != (volume.project, volume.location):  # which no profile can follow
+        profiles.release(walk, volume)
     if walk.model.is_taken(moved):
         walk.refused(refusals.TAKEN, line)
         return False
@@ -39,28 +41,41 @@ def move(walk, volume, **place):
     return True
 
 
-@step(9, degraded=True)
-def attach_volume(walk, instance):
-    require(not instance.attached)
+def attach_any(walk, instance, by_profile):
+    """A machine has only one volume."""
+    is_machine = instance.kind == guests.MACHINE
+    device = walk.dice.choice(require([one for one in (["data"] if is_machine else DEVICES)
+                                       if one not in instance.attached]))
     place = {"member": instance.member, "project": walk.model.volume_project(instance.project)}
     unused = [one for one in unused_volumes(walk)
-              if one.block == (instance.kind == guests.MACHINE) and names.is_free(walk, one.copy(**place))]
-    volume = walk.dice.choice(unused) if unused else create_for(walk, instance)
+              if (one.block, one.device) == (is_machine, device) and names.is_free(walk, one.copy(**place))]
+    volume = walk.dice.choice(unused) if unused else create_for(walk, instance, device)
     if not walk.model.reaches(instance, volume):
         move(walk, volume, **place)
-    actions.attach(walk, instance, volume)
+    actions.attach(walk, instance, volume, by_profile)
+
+
+@step(6, degraded=True)
+def attach_volume(walk, instance):
+    attach_any(walk, instance, by_profile=False)
+
+
+@step(5, degraded=True)
+def attach_by_profile(walk, instance):
+    """All profiles are in the project "default", and can name only its volumes."""
+    require(walk.model.volume_project(instance.project) == "default")
+    attach_any(walk, instance, by_profile=True)
 
 
 @step(1.5, degraded=True)
 def create_volume(walk, _):
     require(actions.has_room(walk, volumes=1))
-    actions.create_volume(walk, Volume(**names.place_volume(walk, block=False)))
+    actions.create_volume(walk, Volume(device=walk.dice.choice(list(DEVICES)), **names.place_volume(walk, block=False)))
 
 
 @step(2, degraded=True)
 def detach_volume(walk, instance):
-    require(instance.attached)
-    actions.detach(walk, instance)
+    actions.detach(walk, instance, walk.dice.choice(require(walk.model.volumes_of(instance))))
 
 
 @step(1.5)
@@ -81,8 +96,7 @@ def run_ephemeral_job(walk, _):
 @step(6, ceph=True)
 def share_volume(walk, instance):
     """A guest on another member writes to the volume that the instance is using. Both need the same UID/GID map."""
-    volume = walk.model.volume(instance.attached)
-    require(volume and volume.pool == CEPHFS)
+    volume = walk.dice.choice(require([one for one in walk.model.volumes_of(instance) if one.pool == CEPHFS]))
     require(walk.rest.get(instance.url())["config"].get("security.idmap.isolated") != "true")
     actions.start(walk, instance)
     place = names.place_instance(walk, member=walk.another(walk.members, instance.member), pool="btrfs",
@@ -117,14 +131,41 @@ def move_volume_to_pool(walk, instance):
         move(walk, volume, **place)
 
 
+def resize(walk, volume, size):
+    walk.request("PATCH", volume.url(), {"config": {"size": size}})  # REST accepts it in every pool
+
+
 @step(1, degraded=True)
 def grow_volume(walk, instance):
-    """Not every host may grow a mounted file system."""
+    """Not every host may grow a mounted file system. Its size is removed again, because it would forbid a copy into a
+    dir pool."""
     volume = choose_volume(walk, instance)
     require(volume.block or volume.pool != CEPH)
     size = walk.rest.get(volume.url())["config"].get("size", "32MiB")
     mib = int(size.removesuffix("MiB")) if size.endswith("MiB") else int(size.removesuffix("B")) >> 20
-    walk.request("PATCH", volume.url(), {"config": {"size": f"{mib + 1}MiB"}})  # REST accepts it in every pool
+    resize(walk, volume, f"{mib + 1}MiB")
+    if not volume.block:
+        checks.check_all(walk)
+        resize(walk, volume, "")
+
+
+@step(1.5, ceph=False)
+def refresh_grown_volume(walk, instance):
+    """The copy's volume gets the new size, and later loses its limit with the original."""
+    volume = walk.dice.choice(require([one for one in walk.model.volumes_of(instance)
+                                       if one.pool == "btrfs" and not one.block]))
+    resize(walk, volume, "16MiB")
+    twin = instance_steps.create_copy(walk, instance, pool=instance.pool)
+    checks.check_records(walk)
+    copy = walk.model.volume(twin.attached[volume.device])
+    for size in ("32MiB", ""):
+        resize(walk, volume, size)
+        actions.write(walk, instance)
+        walk.covey(instance_steps.copy_command(instance, twin) + " --stateless --refresh")
+        instance_steps.expect_refresh(walk, instance, twin)
+        found = walk.rest.get(copy.url())["config"].get("size", "")
+        assert found == size, f"the refreshed volume {copy} has the size {found!r}, expected {size!r}"
+    actions.admit(walk, twin)
 
 
 @step(5, atomic=True, degraded=True)
@@ -169,7 +210,7 @@ def copy_volume(walk, instance):
 
 @step(1)
 def refresh_volume(walk, instance):
-    volume = require(walk.model.volume(instance.attached))
+    volume = walk.dice.choice(require(walk.model.volumes_of(instance)))
     twin = create_copy(walk, volume)
     walk.take(walk.dice.choice(["snapshot_volume", "delete_volume_snapshot", "restore_volume"]), instance)
     checks.check_all(walk)
