@@ -85,9 +85,8 @@ def await_failover(cluster: harness.Cluster, place: Place) -> None:
     place.start_postgres()
 
 
-def return_to_service(cluster: harness.Cluster, place: Place, lost: harness.Member) -> None:
+def return_to_service(place: Place, lost: harness.Member) -> None:
     asked = place.member
-    cluster.wait_online(SECONDS)
     harness.wait_until(lambda: asked.covey("cluster", "restore", lost.name, "--force", "--action", "skip",
                                            check=False).returncode == 0, SECONDS, "the member's restore", every=0.5)
     for name in set(replicated.locations(asked)) - {place.name}:
@@ -133,7 +132,7 @@ def part_short_loss(kind: str, options: argparse.Namespace) -> Rows:
             rounds.append(cut_power(cluster, place, number, WARM_SECONDS + random.uniform(0, options.cut_seconds)))
             print(f"power cut {number + 1}: {rounds[-1]}", flush=True)
             if number + 1 < options.power_cuts:
-                return_to_service(cluster, place, lost)
+                return_to_service(place, lost)
     finally:
         end_test()
     worst = Round(*map(max, zip(*rounds)))

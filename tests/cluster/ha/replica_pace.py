@@ -115,9 +115,11 @@ def commands_work_between_frequent_updates() -> None:
         home.covey("snapshot", "create", "db", "brief")
         home.covey("snapshot", "delete", "db", "brief")
         dates.add(max(replica_dates(home)))
-    for command in ("pause", "start", "restart --force", "replica update", f"move --target {cluster[2].name}"):
-        shell(home, "db", "date >>/file") if command != "start" else None
-        home.covey(*command.split(), "db", seconds=SECONDS)
+    for commands in (["pause", "start"], ["restart --force"], ["replica update"],
+                     [f"move --stateless --target {cluster[2].name}"]):
+        shell(home, "db", "date >>/file")
+        for command in commands:
+            home.covey(*command.split(), "db", seconds=SECONDS)
     shell(home, "db", "echo new >/file")
     await_copy(cluster[1], "new")
 
