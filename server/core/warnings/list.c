@@ -163,15 +163,25 @@ int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *
 {
     struct sql_stmt *row =
         sql_query(sql,
-                  "SELECT o.name, n.name, w.entity FROM instances i JOIN storage_pools o ON o.id = i.storage_pool_id"
-                  " JOIN nodes n ON n.id = i.node_id JOIN warnings w ON w.type_code = ?3 AND w.node_id = n.id"
+                  "SELECT o.name, n.name, w.entity, w.type_code = ?4 FROM instances i JOIN storage_pools o ON o.id = "
+                  "i.storage_pool_id"
+                  " JOIN nodes n ON n.id = i.node_id JOIN warnings w ON w.node_id = n.id"
                   " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2"
-                  " AND w.last_seen_date > max(i.creation_date, coalesce(i.last_use_date, 0))",
-                  "ssi", project, name, (int64_t)WARNING_DISK_LOST);
+                  " AND ((w.type_code = ?3 AND w.last_seen_date > max(i.creation_date, coalesce(i.last_use_date, 0)))"
+                  " OR (w.type_code = ?4 AND w.status <> ?5)) ORDER BY 4 DESC",
+                  "ssiii", project, name, (int64_t)WARNING_DISK_LOST, (int64_t)WARNING_POOL_UNAVAILABLE,
+                  (int64_t)WARNING_RESOLVED);
     *advice = NULL;
     while (sql_next(row)) {
         const struct condition pool = {.object = CONDITION_POOL, .name = sql_text(row, 0)};
-        if (str_eq(condition_url(&pool, arena), sql_text(row, 2))) {
+        if (!str_eq(condition_url(&pool, arena), sql_text(row, 2))) {
+            continue;
+        }
+        if (sql_int(row, 3) != 0) {
+            *advice = arena_printf(
+                arena, "The pool %s on %s is unavailable. If its disk comes back, copy what you need from %s.",
+                pool.name, sql_text(row, 1), name);
+        } else {
             *advice =
                 arena_printf(arena,
                              "The pool %s on %s was created again after %s last started, so the data of that copy "

@@ -70,15 +70,13 @@ static bool has_failed_with_pool(const struct source *in)
 }
 
 /* The new generation makes the host refuse a late start from a former leader. The due start brings the instance up
- * again if the switch fails. */
-static int request_start(struct held *held, enum power_event event, struct error *err)
+ * again if no switch follows. */
+static int kill_run(struct held *held, enum power_event event, struct error *err)
 {
     struct power_change request = {.instance = held->id, .event = event, .due_from = op_uuid(held->op)};
-    return power_write(&request, err) == STATUS_OK ? held_load(held, err) : (int)err->code;
-}
-
-static int kill_run(struct held *held, struct error *err)
-{
+    if (power_write(&request, err) != STATUS_OK || held_load(held, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct instance *instance = held->instance;
     const bool was_alive = code_alive(held_status(held));
     if (instance_shut_down(held->job, instance, held->spec, SHUTDOWN_KILL, err) != STATUS_OK) {
@@ -110,14 +108,11 @@ int live_source_stop(struct held *held, const struct failover_switch *model, boo
         return STATUS_OK;
     }
     const bool revives = !is_promotion && has_failed_with_pool(&in);
-    if (!is_promotion && lost_data_find(model->from, in.replicated, &held->arena) == NULL) {
-        /* An XFS is mounted again when the failover has killed its last user. */
-        return revives ? request_start(held, POWER_AUTOSTART, err) : STATUS_OK;
-    }
-    if (request_start(held, revives ? POWER_AUTOSTART : POWER_RESUME, err) != STATUS_OK ||
-        kill_run(held, err) != STATUS_OK) {
+    const bool leaves = is_promotion || lost_data_find(model->from, in.replicated, &held->arena) != NULL;
+    /* An XFS is mounted again when the failover has killed its last user. A crashed instance then starts in place. */
+    if ((leaves || revives) && kill_run(held, revives ? POWER_AUTOSTART : POWER_RESUME, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *is_fenced = true;
+    *is_fenced = leaves;
     return STATUS_OK;
 }

@@ -107,6 +107,7 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     assert leader.members()[home.name]["status"] == "Online"
     assert pid_of(leader, "web") == web and shell(leader, "web", "cat /note") == "unsent"
     pool_problem(leader, "--recreate")
+    assert "If its disk comes back" in leader.covey("doctor", "--details", check=False).stdout
 
     plug_in(home)
     assert pull(leader, "db-lost/note") == "unsent"
@@ -160,7 +161,7 @@ def pool_that_fails_under_running_instances_causes_a_failover() -> None:
 
 @test(400, cost="long")
 def dead_pool_without_healing_is_left_by_its_advice() -> None:
-    cluster, leader, home = start({})
+    cluster, leader, home = start({"cluster.offline_threshold": "10"})
     create_disk_pool(cluster)
     launch(home, "db", "--storage", "data", "--volume", "data/files:/files")
     reboot_without_disk(cluster, home)
@@ -173,8 +174,9 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     assert shell(leader, "db", "cat /note") == "sent"
 
     leader.covey("cluster", "evacuate", home.name, "--force")
-    fails(leader, f'"covey cluster restore {home.name}"', "move", "db", "--target", home.name)
+    fails(leader, f'"covey cluster restore {home.name}"', "move", "db", "--stateless", "--target", home.name)
     leftovers.power_off(home)
+    wait_until(lambda: leader.members()[home.name]["status"] == "Offline", SECONDS, "an offline member")
     assert "give-up" not in fails(leader, f"cluster remove --force --host-is-off {home.name}", "delete", "db-lost")
     home.start()
     cluster.wait_online(SECONDS)
