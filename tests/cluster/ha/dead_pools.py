@@ -107,7 +107,8 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     assert leader.members()[home.name]["status"] == "Online"
     assert pid_of(leader, "web") == web and shell(leader, "web", "cat /note") == "unsent"
     pool_problem(leader, "--recreate")
-    assert "If its disk comes back" in leader.covey("doctor", "--details", check=False).stdout
+    assert any("comes back, copy what you need from db-lost" in one["fix"]
+               for one in leader.rest.get("/1.0/cluster/problems"))
 
     plug_in(home)
     assert pull(leader, "db-lost/note") == "unsent"
@@ -176,7 +177,7 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     leader.covey("cluster", "evacuate", home.name, "--force")
     fails(leader, f'"covey cluster restore {home.name}"', "move", "db", "--stateless", "--target", home.name)
     leftovers.power_off(home)
-    wait_until(lambda: leader.members()[home.name]["status"] == "Offline", SECONDS, "an offline member")
+    wait_until(lambda: "is offline" in fails(leader, "", "delete", "db-lost"), SECONDS, "an offline member", every=2)
     assert "give-up" not in fails(leader, f"cluster remove --force --host-is-off {home.name}", "delete", "db-lost")
     home.start()
     cluster.wait_online(SECONDS)
