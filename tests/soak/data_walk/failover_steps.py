@@ -3,6 +3,8 @@ import contextlib
 import datetime
 import itertools
 import math
+import re
+import time
 
 from published import plug
 
@@ -102,6 +104,13 @@ class Outage:
         self.lost.instances += lost.instances
         self.lost.volumes += lost.volumes
 
+    def delete_newer_replicas(self, instance, taken):
+        """A replica with more than the copy that took over has become a further lost copy, on its own member."""
+        for (project, name), record in checks.list_instances(self.walk).items():
+            if project == instance.project and re.fullmatch(rf"{instance.name}-lost\d+", name):
+                assert self.replicas[instance.key, record["location"]] >= taken, f"{name} is an older replica"
+                self.walk.covey(f"delete --project {project} {name} --volumes")
+
     def adopt_snapshots(self, disk, taken):
         listed = set(checks.list_names(self.walk, disk, "snapshots"))
         needed = {name for name, one in disk.snapshots.items() if one.created < taken}
@@ -149,6 +158,7 @@ class Outage:
             taken = math.inf if lossless or instance.shared else self.replicas[instance.key, member]
             if not instance.shared:
                 self.expect_lost_copy(instance)
+                self.delete_newer_replicas(instance, taken)
             walk.model.place(instance, member)
             for disk in () if instance.shared else walk.model.disks(instance):
                 self.adopt_snapshots(disk, taken)
@@ -258,6 +268,7 @@ def promote_replica(walk, instance):
 def replace_by_backup(walk, instance, gives_up):
     """The instance continues from a backup under its name, and its member returns with the later writes."""
     target = walk.dice.choice(actions.allow_leaving(walk, instance))
+    began = time.time()
     walk.take("back_up_to_target", instance)
     saved = walk.model.sets[-1]
     actions.write(walk, instance)
@@ -270,6 +281,7 @@ def replace_by_backup(walk, instance, gives_up):
         walk.covey(f"backup restore {saved.target} {saved.key} --target {target} --start"
                    + " --in-place --host-is-off" * (not gives_up))
         outage.expect_lost_copy(instance)
+        outage.delete_newer_replicas(instance, began)
         walk.model.place(instance, target)
         instance.running = True
         if gives_up:  # which has withdrawn the port
