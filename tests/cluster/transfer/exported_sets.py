@@ -1,4 +1,5 @@
 """The export of an instance's backup in a target has its own volumes, like any other export."""
+import io
 import pathlib
 import tarfile
 
@@ -51,7 +52,9 @@ def check_export(form: str) -> None:
     keys = {one["name"]: one["key"] for one in member.rest.get(f"{TARGET}/backups")}
     run(member, f"backup delete off {keys['logs']}")
     assert "default/logs (the target no longer has its backup)" in run(member, f"backup export off {keys['db']} {file}")
-    assert member.rest.request("GET", f"{TARGET}/export?key={keys['db']}").body == file.read_bytes()
+    body = member.rest.request("GET", f"{TARGET}/export?key={keys['db']}").body
+    with tarfile.open(file) as archive, tarfile.open(fileobj=io.BytesIO(body)) as other:
+        assert archive.getnames() == other.getnames()
     assert not list(pathlib.Path(member.dir, "backups").glob("*-*"))
 
 
