@@ -266,6 +266,7 @@ def move_takes_the_volumes_to_another_server() -> None:
     assert "default/data is now default/db-data" in said, said
     assert volumes(here) == ["log"], "a profile still names it"
     assert volumes(there) == ["data", "db-data", "log"]
+    assert there.rest.get("/1.0/instances/db/snapshots/s0")["devices"]["data"]["source"] == "db-data"
     check_text(there, "db", "new")
     check_snapshot(there, "db")
 

@@ -2,6 +2,7 @@
 #include "carried_arrival.h"
 
 #include "server/core/operations/warn.h"
+#include "server/services/instances/read/snapshots.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/import.h"
 
@@ -89,7 +90,7 @@ Covey__V1__InstanceSnapshot *carried_arrival_map(const struct new_volumes *set, 
 {
     struct arena *arena = set->arena;
     struct volume_map map = {0};
-    struct device_set own = {0}, expanded = {0};
+    struct device_set own = {0};
     if (set->count == 0) {
         return was;
     }
@@ -99,14 +100,17 @@ Covey__V1__InstanceSnapshot *carried_arrival_map(const struct new_volumes *set, 
                        arena);
     }
     devices_from_map(&own, was->devices, was->n_devices, arena);
-    devices_from_map(&expanded, was->expanded_devices, was->n_expanded_devices, arena);
+    struct device_set expanded = snapshot_devices(was, arena);
     volume_map_apply_expanded(&map, &own, &expanded, arena);
     Covey__V1__InstanceSnapshot *out = arena_alloc(arena, sizeof *out);
     *out = *was;
     out->devices =
         devices_to_map(&own, &covey__v1__instance_snapshot__devices_entry__descriptor, &out->n_devices, arena);
-    out->expanded_devices = devices_to_map(&expanded, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
-                                           &out->n_expanded_devices, arena);
+    if (was->n_expanded_devices > 0) { /* a migration has none */
+        out->expanded_devices =
+            devices_to_map(&expanded, &covey__v1__instance_snapshot__expanded_devices_entry__descriptor,
+                           &out->n_expanded_devices, arena);
+    }
     return out;
 }
 
