@@ -132,7 +132,7 @@ enum sparse_form sparse_map__read(FILE *in, const char *token, struct buf *head,
         }
         append_extent(out, first, blocks);
     }
-    return sparse__is_worth_packing(out) ? SPARSE_PACKED : SPARSE_DAMAGED;
+    return head_blocks(count) + out->data_blocks < file_blocks ? SPARSE_PACKED : SPARSE_DAMAGED;
 }
 
 void sparse_map__free(struct sparse_map *map)
