@@ -128,6 +128,7 @@ def describe_all(member: Member, name: str, snapshot: str | None = None) -> dict
 def plant_sparse_files(directory: pathlib.Path) -> None:
     owner = directory.parent.stat().st_uid
     directory.mkdir()
+    os.chown(directory, owner, owner)
     layouts = {"lastlog": (1 << 40, {0: 300, (1 << 39) + 1: 10 * MIB, (1 << 40) - 3: 3}), "blank": (8 << 30, {}),
                "odd \udcff*": (300 * MIB + 1, {0: 600000, MIB: 1, MIB + 8192: 1, 300 * MIB: 1}),
                "plain": (4096, {0: 9})}
@@ -139,6 +140,7 @@ def plant_sparse_files(directory: pathlib.Path) -> None:
             write(path, offset, os.urandom(length))
         os.chown(path, owner + 7, owner + 8)
     os.link(directory / "lastlog", directory / "link")
+    os.setxattr(directory / "odd \udcff*", "trusted.note", b"kept")
     os.setxattr(directory / "lastlog", "user.note", b"kept")
     acl = (1, 6, -1), (2, 4, owner + 9), (4, 4, -1), (16, 4, -1), (32, 0, -1)  # with u:9:r
     os.setxattr(directory / "lastlog", "system.posix_acl_access",
@@ -174,8 +176,9 @@ def check_sparse_files(kind: str) -> None:
     sizes = {one["name"]: one["size"] for one in member.rest.get(query("files", key, path="/sparse"))["files"]}
     assert int(sizes["lastlog"]) == 1 << 40
     assert pull(member, key, "/sparse/plain") == (files / "plain").read_bytes()
-    plan = member.rest.post("/1.0/backup-targets/off/recover", {"key": key, "name": "r", "dry_run": True})
-    assert 10 * MIB < int(plan["metadata"]["objects"][0]["data_bytes"]) < 12 * MIB, plan
+    plan = member.rest.post("/1.0/backup-targets/off/recover", {"key": key, "name": "r", "dry_run": True},
+                            wait=False)["plan"]
+    assert 10 * MIB < int(plan["objects"][0]["data_bytes"]) < 12 * MIB, plan
     check_manual_recovery(files / "lastlog")
 
     restore(member, key, "copy", pool="p")
@@ -252,6 +255,7 @@ def unresponsive_backup_programs_are_killed() -> None:
             member.kill()
         wait_until(lambda pids=pids: all(map(is_gone, pids)), 60, "the end of those programs")
     member.start()
+    member.rest.delete(f"/1.0/operations/{operation}")
 
 
 main()

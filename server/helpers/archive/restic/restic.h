@@ -144,6 +144,7 @@ struct restic_observer {
     void (*visit)(void *ud, int fd, const struct stat *st, const char *path);
     void *ud;
 };
+char *restic__unescape(struct arena *arena, const char *text, size_t length);
 /* Writes the volume's list to `file` if it has any flags or privileged attributes. */
 int restic__list_flags(const char *volume, const char *file, struct restic_observer observer, bool *found,
                        struct error *err);

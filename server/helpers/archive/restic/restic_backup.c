@@ -3,7 +3,6 @@
 #include "restic_parent.h"
 
 #include "proto/core/cleanup.h"
-#include "proto/core/url.h"
 #include "segment_plan.h"
 #include "served_mount.h"
 #include "server/helpers/archive/commands.h"
@@ -117,7 +116,7 @@ static void survey_file(void *ud, int fd, const struct stat *st, const char *pat
     }
     if (sparse__is_candidate(st) && mount->users < 0 &&
         (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
-        const char *name = arena_printf(arena, "%s/%s", mount->target, url_decode(arena, path, strlen(path)));
+        const char *name = arena_printf(arena, "%s/%s", mount->target, restic__unescape(arena, path, strlen(path)));
         sparse_files__add(&saving->sparse, fd, st, mount->target, name, arena);
     }
 }

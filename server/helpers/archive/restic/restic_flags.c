@@ -44,6 +44,20 @@ struct walk {
     struct restic_observer observer; /* with `list` */
 };
 
+/* url_decode() would leave a name escaped that is not UTF-8. */
+char *restic__unescape(struct arena *arena, const char *text, size_t length)
+{
+    char *decoded = arena_alloc(arena, length + 1), *out = decoded;
+    for (size_t i = 0; i < length; i++) {
+        uint8_t byte = 0;
+        const bool is_escape = text[i] == '%' && i + 2 < length &&
+                               hex_decode((const char[]){text[i + 1], text[i + 2], '\0'}, &byte, 1) == 0 && byte != 0;
+        *out++ = (char)(is_escape ? byte : (uint8_t)text[i]);
+        i += is_escape ? 2 : 0;
+    }
+    return decoded;
+}
+
 /* ---- the walk ---- */
 
 static int walk_file(struct walk *walk, int fd, bool is_directory, struct error *err);
@@ -282,10 +296,10 @@ static void read_attribute(struct walk *walk, const char *fields)
     struct arena arena;
     size_t size = 0;
     arena_init(&arena);
-    const char *name = url_decode(&arena, fields, (size_t)(second - fields));
-    const char *path = url_decode(&arena, third + 1, strlen(third + 1));
+    const char *name = restic__unescape(&arena, fields, (size_t)(second - fields));
+    const char *path = restic__unescape(&arena, third + 1, strlen(third + 1));
     uint8_t *value = base64_decode(arena_strndup(&arena, second + 1, (size_t)(third - second - 1)), &size);
-    if (name == NULL || path == NULL || value == NULL || !attribute_is_privileged(name) || !helper__in_rootfs(path)) {
+    if (value == NULL || !attribute_is_privileged(name) || !helper__in_rootfs(path)) {
         error_set(&walk->line, STATUS_DATA_LOSS, "The backup's list of attributes is damaged");
     } else {
         apply_attribute(walk, path, name, value, size);
@@ -302,8 +316,8 @@ struct place {
 
 static bool open_place(const char *escaped, size_t length, struct place *out, struct arena *arena)
 {
-    const char *path = url_decode(arena, escaped, length), *slash = path != NULL ? strrchr(path, '/') : NULL;
-    if (path == NULL || !helper__in_rootfs(path) || (slash != NULL && str_eq(slash, "/.."))) {
+    const char *path = restic__unescape(arena, escaped, length), *slash = strrchr(path, '/');
+    if (!helper__in_rootfs(path) || (slash != NULL && str_eq(slash, "/.."))) {
         errno = EINVAL;
         return false;
     }
