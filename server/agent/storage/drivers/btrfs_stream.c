@@ -40,6 +40,23 @@ bool btrfs__same_ancestor(const struct stream_copy *before, const struct stream_
            one.stx_btime.tv_sec == other.stx_btime.tv_sec && one.stx_btime.tv_nsec == other.stx_btime.tv_nsec;
 }
 
+/* Version 1 has no command for holes, so a difference writes each hole that has grown as zeros, in its whole length.
+ * Recent kernels punch holes with version 2. The file of an optimized backup keeps version 1, which all readers know. */
+static int send_stream(int fd, struct btrfs_ioctl_send_args args)
+{
+    struct btrfs_ioctl_send_args newer = args;
+    struct stat st;
+    newer.flags |= BTRFS_SEND_FLAG_VERSION;
+    newer.version = 2;
+    if (args.parent_root != 0 && fstat((int)args.send_fd, &st) == 0 && S_ISFIFO(st.st_mode)) {
+        const int result = ioctl(fd, BTRFS_IOC_SEND, &newer);
+        if (result == 0 || (errno != EOPNOTSUPP && errno != EPROTO)) { /* those come before any output */
+            return result;
+        }
+    }
+    return ioctl(fd, BTRFS_IOC_SEND, &args);
+}
+
 int btrfs__send(const char *still, const char *before, int pipe, struct error *err)
 {
     uint64_t id = 0;
@@ -55,7 +72,7 @@ int btrfs__send(const char *still, const char *before, int pipe, struct error *e
         args.clone_sources = (__u64 *)&id;
         args.clone_sources_count = 1;
     }
-    int status = ioctl(fd, BTRFS_IOC_SEND, &args) < 0 ? error_errno(err, errno, "Failed to send a volume") : STATUS_OK;
+    int status = send_stream(fd, args) < 0 ? error_errno(err, errno, "Failed to send a volume") : STATUS_OK;
     close(fd);
     return status;
 }
