@@ -209,7 +209,7 @@ static int insert_instance(struct sql *sql, const struct import *in, const struc
                                 .profile_count = was->n_profiles,
                                 .own = own};
     if (one->role == FOUND_COPY &&
-        (lost_copy_choose_name(sql, &original, arena, &name, err) != STATUS_OK ||
+        (lost_copy_choose_name(sql, &original, 1, arena, &name, err) != STATUS_OK ||
          instance_expand(sql, profiles, was->n_profiles, &own, &original.expanded, arena, err) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -74,12 +74,12 @@ static int detach_departed(struct sql *sql, const struct instance *now, const st
     return status;
 }
 
-int lost_copy_choose_name(struct sql *sql, const struct instance *now, struct arena *arena, const char **out,
-                          struct error *err)
+int lost_copy_choose_name(struct sql *sql, const struct instance *now, unsigned first, struct arena *arena,
+                          const char **out, struct error *err)
 {
     static const char taken[] = "SELECT count(*) FROM instances WHERE project_id = ?1 AND name = ?2";
     int64_t count = 1;
-    for (unsigned i = 1; count > 0; i++) {
+    for (unsigned i = first; count > 0; i++) {
         const char *end = i == 1 ? "-lost" : arena_printf(arena, "-lost%u", i);
         const int room = NAME_BYTES_MAX - (int)strlen(end);
         *out = arena_printf(arena, "%.*s%s", room, now->name, end);
@@ -122,11 +122,11 @@ int lost_copy_configure(struct sql *sql, const struct instance *now, const struc
 }
 
 /* The record of a stale run also makes the member link the volume by its new name. */
-int lost_copy_insert_row(struct sql *sql, const struct instance *there, const char *description, struct arena *arena,
-                         int64_t *id, const char **name, struct error *err)
+int lost_copy_insert_row(struct sql *sql, const struct instance *there, unsigned first, const char *description,
+                         struct arena *arena, int64_t *id, const char **name, struct error *err)
 {
     if (stale_run_record(sql, there, err) != STATUS_OK ||
-        lost_copy_choose_name(sql, there, arena, name, err) != STATUS_OK ||
+        lost_copy_choose_name(sql, there, first, arena, name, err) != STATUS_OK ||
         sql_exec(sql, err,
                  "INSERT INTO instances (node_id, project_id, name, architecture, type, stateful, creation_date,"
                  " last_use_date, description, storage_pool_id, volume, volume_settings) SELECT ?5,"
@@ -149,7 +149,7 @@ int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *
 {
     const char *description =
         arena_printf(arena, "Data that failed member %s held for instance %s", now->member_name, now->name);
-    if (lost_copy_insert_row(sql, now, description, arena, id, name, err) != STATUS_OK ||
+    if (lost_copy_insert_row(sql, now, 1, description, arena, id, name, err) != STATUS_OK ||
         lineage_inherit(sql, now->id, *id, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1", "ii", now->id,
                  *id) != STATUS_OK) {

@@ -7,15 +7,15 @@
 #include "server/services/backups/lost_objects.h"
 #include "server/services/volumes/replica_rows.h"
 
-/* Finds the first of NAME-lost, NAME-lost2, … that is free. */
-int lost_copy_choose_name(struct sql *sql, const struct instance *now, struct arena *arena, const char **out,
-                          struct error *err);
+/* Finds the first of NAME-lost, NAME-lost2, … that is free, from number `first` on. */
+int lost_copy_choose_name(struct sql *sql, const struct instance *now, unsigned first, struct arena *arena,
+                          const char **out, struct error *err);
 /* Creates the row. The caller then deals with the volumes, and calls lost_copy_configure(). */
 int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *arena, int64_t *id, const char **name,
                      struct error *err);
 /* Only its row, for the volume, member and pool of `there`; it gets no snapshots. */
-int lost_copy_insert_row(struct sql *sql, const struct instance *there, const char *description, struct arena *arena,
-                         int64_t *id, const char **name, struct error *err);
+int lost_copy_insert_row(struct sql *sql, const struct instance *there, unsigned first, const char *description,
+                         struct arena *arena, int64_t *id, const char **name, struct error *err);
 /* Stores the settings of volumes->left_instance. */
 int lost_copy_configure(struct sql *sql, const struct instance *now, const struct changed_volumes *volumes,
                         struct arena *arena, struct error *err);

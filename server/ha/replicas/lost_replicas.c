@@ -4,7 +4,7 @@
 #include "lost_copy.h"
 #include "server/services/volumes/lineages.h"
 
-enum { FIRST_SUFFIX = 2 }; /* VOLUME-lost is the copy on the failed member */
+enum { FIRST_SUFFIX = 2 }; /* NAME-lost and VOLUME-lost are the copies on the failed member */
 
 /* ---- which replicas ---- */
 
@@ -172,7 +172,7 @@ static int keep_replica(struct sql *sql, const struct lost_replicas *lost, const
     spec_overlay(&in.there.own, &lost->instance->own, arena);
     if (instance_assume_pool(sql, &in.there, root->pool_id, arena, &name, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM instances_replicas WHERE id = ?1", "i", root->id) != STATUS_OK ||
-        lost_copy_insert_row(sql, &in.there, description, arena, id, &name, err) != STATUS_OK ||
+        lost_copy_insert_row(sql, &in.there, FIRST_SUFFIX, description, arena, id, &name, err) != STATUS_OK ||
         lineage_continue(sql, *id, root->lineage, arena, err) != STATUS_OK ||
         lost_replica_record(sql, *id, root->instance, replica_date_ns(root), err) != STATUS_OK ||
         keep_volumes(sql, &in, err) != STATUS_OK || keep_snapshots(sql, &in, err) != STATUS_OK ||
