@@ -160,8 +160,11 @@ static int copy_archive(void *ud, json_t *, struct error *err)
     archive_write_free(work->out);
     free(part);
     archive_read_free(work->in);
-    const int checked = helper__gunzip_close(gunzip, status == STATUS_OK, status == STATUS_OK ? err : ERROR_IGNORED);
-    return status == STATUS_OK ? checked : status;
+    if (status != STATUS_OK) {
+        helper__gunzip_close(gunzip, false, ERROR_IGNORED);
+        return status;
+    }
+    return helper__gunzip_close(gunzip, true, err);
 }
 
 static int copy_confined(void *ud, int archive, struct error *err)
