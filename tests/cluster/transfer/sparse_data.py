@@ -116,13 +116,16 @@ def disk_above_the_limit_is_backed_up() -> None:
 
 
 def describe(path: pathlib.Path) -> object:
-    info = path.stat()
+    info = path.lstat()
+    if path.is_symlink():
+        return path.readlink(), info.st_uid
     attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
-    return content(path), info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, info.st_nlink, attributes
+    return path.is_dir() or content(path), info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, info.st_nlink, attributes
 
 
-def describe_all(member: Member, name: str, snapshot: str | None = None) -> dict[str, object]:
-    return {path.name: describe(path) for path in (disks.root_of(member, name, snapshot) / "sparse").iterdir()}
+def describe_all(member: Member, name: str) -> dict[str, object]:
+    top = disks.root_of(member, name) / "sparse"
+    return {path.name: describe(path) for path in (top, *top.rglob("*"))}
 
 
 def plant_sparse_files(directory: pathlib.Path) -> None:
@@ -139,7 +142,15 @@ def plant_sparse_files(directory: pathlib.Path) -> None:
         for offset, length in parts.items():
             write(path, offset, os.urandom(length))
         os.chown(path, owner + 7, owner + 8)
-    os.link(directory / "lastlog", directory / "link")
+    os.link(directory / "plain", directory / "link")
+    (directory / "symbolic").symlink_to("lastlog")
+    (directory / "own.covey-sparse").write_bytes(bytes(4096))
+    (directory / "below").mkdir()
+    (directory / "below/deep").touch()
+    write(directory / "below/deep", 1 << 40, b"deep")
+    for name in "symbolic", "own.covey-sparse", "below", "below/deep":
+        os.lchown(directory / name, owner, owner)
+    os.setxattr(directory, "user.note", b"of the directory")
     os.setxattr(directory / "odd \udcff*", "trusted.note", b"kept")
     os.setxattr(directory / "lastlog", "user.note", b"kept")
     acl = (1, 6, -1), (2, 4, owner + 9), (4, 4, -1), (16, 4, -1), (32, 0, -1)  # with u:9:r
@@ -150,11 +161,13 @@ def plant_sparse_files(directory: pathlib.Path) -> None:
 
 
 def check_manual_recovery(original: pathlib.Path) -> None:
-    packed, plain = pathlib.Path(harness.CURRENT.dir, "packed"), pathlib.Path(harness.CURRENT.dir, "plain")
-    restic("restore", "latest:/backup/container/rootfs/sparse", "--include", original.name, "--target", str(packed))
-    function, = re.findall(r"^unpack_sparse\(\) \(\n.*?^\)$", FORMAT_PAGE.read_text(), re.DOTALL | re.MULTILINE)
-    subprocess.run(["sh", "-c", function + '\nunpack_sparse "$0" "$1"', packed / original.name, plain], check=True)
-    assert content(plain) == content(original)
+    top = pathlib.Path(harness.CURRENT.dir, "manual")
+    restic("restore", "--sparse", "latest:/backup/container", "--target", str(top / "web"))
+    restored = top / "web/rootfs/sparse" / original.name
+    assert not restored.exists()
+    script, = re.findall(r"^unpack_sparse\(\) \(\n.*?(?=^```)", FORMAT_PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    subprocess.run(["sh", "-ec", script], cwd=top, check=True)
+    assert content(restored) == content(original) and restored.stat().st_mode == original.stat().st_mode
 
 
 def check_sparse_files(kind: str) -> None:
@@ -171,7 +184,7 @@ def check_sparse_files(kind: str) -> None:
     back_up(member, "/1.0/instances/c")
     assert last_summary()["total_bytes_processed"] < 50 * MIB
     key = back_up(member, "/1.0/instances/c")
-    assert kind != "btrfs" or last_summary()["files_unmodified"] >= 10, last_summary()
+    assert kind != "btrfs" or last_summary()["files_unmodified"] >= 14, last_summary()
 
     sizes = {one["name"]: one["size"] for one in member.rest.get(query("files", key, path="/sparse"))["files"]}
     assert int(sizes["lastlog"]) == 1 << 40

@@ -44,7 +44,7 @@ struct restic_mount {
     int users; /* the user namespace of an idmapped mount, or -1 */
 };
 
-/* A file in restic's root directory that is mounted over another one, if that still has this inode number. */
+/* A file in restic's root directory that is shown instead of another one, if that still has this inode number. */
 struct restic_cover {
     const char *source, *target;
     uint64_t inode;

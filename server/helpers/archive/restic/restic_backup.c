@@ -117,7 +117,7 @@ static void survey_file(void *ud, int fd, const struct stat *st, const char *pat
     if (sparse__is_candidate(st) && mount->users < 0 &&
         (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
         const char *name = arena_printf(arena, "%s/%s", mount->target, restic__unescape(arena, path, strlen(path)));
-        sparse_files__add(&saving->sparse, fd, st, mount->target, name, arena);
+        sparse_files__add(&saving->sparse, fd, st, name, arena);
     }
 }
 
@@ -248,7 +248,7 @@ static struct restic_run describe_run(struct saving *saving, enum pass pass)
         run.served = sparse_files__view(&saving->sparse, &session->arena);
         run.served_at = SPARSE_DIRECTORY;
         run.covers = saving->sparse.covers;
-        run.cover_count = saving->sparse.cover_count;
+        run.cover_count = saving->sparse.count;
     }
     exclude_host_files(saving, &run, saving->mounts[count - 1].target, machine);
     if (count > 1) {
@@ -257,7 +257,11 @@ static struct restic_run describe_run(struct saving *saving, enum pass pass)
                            arena_printf(&session->arena, "%.*s/*", (int)(strrchr(first, '/') - first), first), machine);
     }
     for (size_t i = 0; pass == PASS_WITHOUT_REREADS && i < json_array_size(saving->parent.rereads); i++) {
-        RESTIC_ADD(session, &run, "--exclude", json_string_value(json_array_get(saving->parent.rereads, i)));
+        const char *pattern = json_string_value(json_array_get(saving->parent.rereads, i));
+        RESTIC_ADD(session, &run, "--exclude", pattern);
+        if (saving->sparse.count > 0) {
+            RESTIC_ADD(session, &run, arena_printf(&session->arena, "--exclude=%s" SPARSE_SUFFIX, pattern));
+        }
     }
     if (pass == PASS_VERBOSE) {
         RESTIC_ADD(session, &run, "--verbose=2");
@@ -281,7 +285,7 @@ static int run_until_complete(struct saving *saving, enum pass pass, struct erro
         saving->has_flags = run.mount_count > json_array_size(saving->volumes);
         saving->has_read_all = saving->has_read_all || saving->previous == NULL;
         const int status = restic__try(&saving->session, &run, err);
-        if (run.cover_count < saving->sparse.cover_count && (status == STATUS_OK || status == STATUS_ABORTED)) {
+        if (run.cover_count < saving->sparse.count && (status == STATUS_OK || status == STATUS_ABORTED)) {
             *err = (struct error)ERROR_INIT;
             attempts = 0;
             continue;
@@ -365,9 +369,7 @@ static int scan_and_save(struct saving *saving, struct error *err)
     }
     json_object_foreach(saving->new_data, item, unused)
     {
-        if (!sparse_files__has(&saving->sparse, item)) { /* the same content may have another map */
-            restic__note_new_data(&saving->parent, item);
-        }
+        restic__note_new_data(&saving->parent, item);
     }
     return STATUS_OK;
 }

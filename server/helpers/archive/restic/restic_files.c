@@ -76,11 +76,11 @@ static json_t *link_target(const json_t *node)
     return value;
 }
 
-/* A packed file has its real size in an attribute. */
-static int64_t size_of(const json_t *node, const char *token)
+/* Returns the real size of a packed file, or -1 for any other. */
+static int64_t unpacked_size(const json_t *node, const char *token)
 {
     const json_t *attributes = json_object_get(node, "extended_attributes");
-    int64_t bytes = helper__number(node, "size", 0);
+    int64_t bytes = -1;
     for (size_t i = 0; i < json_array_size(attributes) && *token != '\0'; i++) {
         const char *name = helper__text(json_array_get(attributes, i), "name");
         if (str_prefix(name, SPARSE_ATTRIBUTE) && str_eq(name + strlen(SPARSE_ATTRIBUTE), token)) {
@@ -88,13 +88,13 @@ static int64_t size_of(const json_t *node, const char *token)
             AUTO(free_memory)
             uint8_t *value = base64_decode(helper__text(json_array_get(attributes, i), "value"), &length);
             AUTO(free_memory) char *text = xasprintf("%.*s", (int)length, value != NULL ? (char *)value : "");
-            (void)parse_i64(text, 0, INT64_MAX, &bytes); /* a pull notices a wrong size */
+            (void)parse_i64(text, 0, INT64_MAX, &bytes); /* the file then counts as plain */
         }
     }
     return bytes;
 }
 
-static json_t *describe(const json_t *node, const char *name, const char *token)
+static json_t *describe(const json_t *node, const char *name)
 {
     const char *type = helper__text(node, "type");
     const int64_t mode = helper__number(node, "mode", 0);
@@ -103,7 +103,7 @@ static json_t *describe(const json_t *node, const char *name, const char *token)
     const char *other = str_eq(type, "dir") ? "directory" : "other";
     return json_pack("{s:o, s:s, s:I, s:I, s:I, s:I, s:s, s:o}", "name", as_text(name), "type",
                      str_eq(type, "file") || str_eq(type, "symlink") ? type : other, "size",
-                     (json_int_t)size_of(node, token), "mode", (json_int_t)permissions, "uid",
+                     (json_int_t)helper__number(node, "size", 0), "mode", (json_int_t)permissions, "uid",
                      (json_int_t)helper__number(node, "uid", 0), "gid", (json_int_t)helper__number(node, "gid", 0),
                      "modified_at", helper__text(node, "mtime"), "link_target", link_target(node));
 }
@@ -124,21 +124,38 @@ static void read_tree(void *ud, const char *line)
     *(json_t **)ud = tree;
 }
 
-/* Output: "files", which follow the entry "after" or are just "name", and "next" if there are more. Unlike `restic ls`,
- * the tree has exact names, and the targets of links. */
-int helper__restic_list(const json_t *in, json_t *out, struct error *err)
+struct entry {
+    const char *name;
+    const json_t *node;
+    bool is_packed;
+};
+
+static int compare_entries(const void *left, const void *right)
 {
-    struct restic_session session;
-    json_t *tree = NULL, *files = json_array(), *node = NULL;
-    struct restic_run run = {.on_output = read_tree, .ud = &tree};
-    const char *after = file_name_from_text(helper__text(in, "after"));
-    const char *wanted = file_name_from_text(helper__text(in, "name"));
-    if (restic__open(in, &session, err) != STATUS_OK) {
-        return (int)err->code;
+    return strcmp(((const struct entry *)left)->name, ((const struct entry *)right)->name);
+}
+
+/* A packed file gets its real name and size. */
+static struct entry read_entry(struct restic_session *session, json_t *node)
+{
+    AUTO(free_memory) char *name = unquote(helper__text(node, "name"));
+    const int64_t bytes = unpacked_size(node, helper__text(session->in, "sparse"));
+    const bool is_packed = bytes >= 0 && str_eq(strrchr(name, '.'), SPARSE_SUFFIX);
+    if (is_packed) {
+        *strrchr(name, '.') = '\0';
+        json_object_set_new(node, "size", json_integer(bytes));
     }
-    RESTIC_ADD(&session, &run, "cat", "--json", "tree",
-               restic__subtree(&session, file_name_from_text(helper__text(in, "path"))));
-    if (restic__try(&session, &run, err) != STATUS_OK) {
+    return (struct entry){arena_strdup(&session->arena, name), node, is_packed};
+}
+
+/* Those of the directory "path", sorted. Unlike `restic ls`, the tree has exact names, and the targets of links. */
+static int read_entries(struct restic_session *session, struct entry **out, size_t *count, struct error *err)
+{
+    json_t *tree = NULL;
+    struct restic_run run = {.on_output = read_tree, .ud = &tree};
+    RESTIC_ADD(session, &run, "cat", "--json", "tree",
+               restic__subtree(session, file_name_from_text(helper__text(session->in, "path"))));
+    if (restic__try(session, &run, err) != STATUS_OK) {
         return (int)err->code;
     }
     const char *cause = strrchr(run.last_message, ':');
@@ -151,12 +168,31 @@ int helper__restic_list(const json_t *in, json_t *out, struct error *err)
     if (!json_is_object(tree)) {
         return error_set(err, STATUS_INTERNAL, "restic has printed no directory");
     }
-    size_t i = 0, bytes = 0;
-    json_array_foreach(json_object_get(tree, "nodes"), i, node)
-    {
-        char *unquoted = unquote(helper__text(node, "name"));
-        const char *name = arena_strdup(&session.arena, unquoted);
-        free(unquoted);
+    const json_t *nodes = json_object_get(tree, "nodes");
+    *count = json_array_size(nodes);
+    *out = arena_alloc(&session->arena, (*count + 1) * sizeof **out);
+    for (size_t i = 0; i < *count; i++) {
+        (*out)[i] = read_entry(session, json_array_get(nodes, i));
+    }
+    qsort(*out, *count, sizeof **out, compare_entries);
+    return STATUS_OK;
+}
+
+/* Output: "files", which follow the entry "after" or are just "name", and "next" if there are more. */
+int helper__restic_list(const json_t *in, json_t *out, struct error *err)
+{
+    struct restic_session session;
+    struct entry *entries = NULL;
+    size_t count = 0, bytes = 0;
+    const char *after = file_name_from_text(helper__text(in, "after"));
+    const char *wanted = file_name_from_text(helper__text(in, "name"));
+    if (restic__open(in, &session, err) != STATUS_OK || read_entries(&session, &entries, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    json_t *files = json_array();
+    for (size_t i = 0; i < count; i++) {
+        const char *name = entries[i].name;
+        const json_t *node = entries[i].node;
         if (strcmp(name, after) <= 0 || (*wanted != '\0' && !str_eq(name, wanted))) {
             continue;
         }
@@ -164,7 +200,7 @@ int helper__restic_list(const json_t *in, json_t *out, struct error *err)
             json_object_set(out, "next", json_object_get(json_array_get(files, json_array_size(files) - 1), "name"));
             break;
         }
-        json_array_append_new(files, describe(node, name, helper__text(in, "sparse")));
+        json_array_append_new(files, describe(node, name));
         bytes += ENTRY_BYTES + strlen(name) + strlen(helper__text(node, "linktarget"));
     }
     json_object_set_new(out, "files", files);
@@ -199,11 +235,19 @@ int helper__restic_dump(const json_t *in, json_t *out, struct error *err)
 {
     struct restic_session session;
     struct restic_run run = {.outputs_data = true};
-    if (restic__open(in, &session, err) != STATUS_OK) {
+    const char *name = file_name_from_text(helper__text(in, "name"));
+    struct entry *entries = NULL;
+    size_t count = 0;
+    if (restic__open(in, &session, err) != STATUS_OK ||
+        (*helper__text(in, "sparse") != '\0' && read_entries(&session, &entries, &count, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    bool is_packed = false;
+    for (size_t i = 0; i < count; i++) {
+        is_packed = is_packed || (entries[i].is_packed && str_eq(entries[i].name, name));
     }
     RESTIC_ADD(&session, &run, "dump", "--json",
                restic__subtree(&session, file_name_from_text(helper__text(in, "path"))),
-               arena_printf(&session.arena, "/%s", file_name_from_text(helper__text(in, "name"))));
-    return *helper__text(in, "sparse") != '\0' ? dump_unpacked(&session, &run, err) : restic__run(&session, &run, err);
+               arena_printf(&session.arena, "/%s%s", name, is_packed ? SPARSE_SUFFIX : ""));
+    return is_packed ? dump_unpacked(&session, &run, err) : restic__run(&session, &run, err);
 }

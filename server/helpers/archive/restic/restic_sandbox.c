@@ -2,15 +2,14 @@
  * needs to skip unchanged files, and keeps restored links from reaching the host. restic keeps the host's network. */
 #include "restic.h"
 
-#include "proto/core/cleanup.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/system_root.h"
 #include "server/model/machines/machine_files.h"
+#include "sparse_files.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <linux/capability.h>
-#include <linux/openat2.h>
 #include <sched.h>
 #include <seccomp.h>
 #include <signal.h>
@@ -115,24 +114,6 @@ static int attach_served(int tree, const char *target, struct error *err)
                : error_errno(err, errno, "Failed to mount %s", target);
 }
 
-/* The volume may be in use. restic reads a file that has got the name meanwhile as it is. */
-static int attach_cover(const struct restic_cover *cover, struct error *err)
-{
-    struct stat st;
-    AUTO(close_descriptor)
-    int file =
-        helper__open_within(AT_FDCWD, cover->target + 1, O_PATH | O_NOFOLLOW, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
-    if (file < 0 || fstat(file, &st) < 0 || !S_ISREG(st.st_mode) || st.st_ino != cover->inode) {
-        return STATUS_OK;
-    }
-    AUTO(close_descriptor) int tree = open_tree(AT_FDCWD, cover->source + 1, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-    if (tree < 0 ||
-        (move_mount(tree, "", file, "", MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_EMPTY_PATH) < 0 && errno != ENOENT)) {
-        return error_errno(err, errno, "Failed to mount \"%.200s\"", cover->target);
-    }
-    return STATUS_OK;
-}
-
 /* restic mounts with the program fusermount3. */
 static int prepare_mount_point(const char *path, struct error *err)
 {
@@ -173,11 +154,7 @@ static int enter_root(struct restic_session *session, const struct restic_run *r
     if (served >= 0 && attach_served(served, run->served_at, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < run->cover_count; i++) {
-        if (attach_cover(&run->covers[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
+    sparse__mount_covers(run->covers, run->cover_count);
     if (helper__pivot_root(err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,5 +1,5 @@
 /* Large sparse files in a restic snapshot. restic would read all their holes, so it sees each of them in a packed form:
- * a map, and the blocks that have data. The file keeps its name and its metadata. The form is in
+ * a map, and the blocks that have data. It has the same metadata, but another name. The form is in
  * docs/reference/backup-format.md, and the reasons in docs/design/backups.md.
  *
  * A packed file begins with the *token* that the backup's record has as "sparse". No instance knows the token. */
@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #define SPARSE_DIRECTORY "/sparse"            /* in restic's root directory, outside the snapshot */
+#define SPARSE_SUFFIX ".covey-sparse"         /* of the name, so that nobody takes it for the real file */
 #define SPARSE_ATTRIBUTE "user.covey.sparse." /* and the token; its value is the size of the file */
 
 enum { SPARSE_BLOCK_BYTES = 4096, SPARSE_TOKEN_DIGITS = 32 };
@@ -43,25 +44,26 @@ struct sparse_files {
     char token[SPARSE_TOKEN_DIGITS + 1];
     bool is_unprivileged; /* restic runs in a user namespace */
     struct sparse_file *items;
+    struct restic_cover *covers; /* one for each of those */
     size_t count;
-    struct restic_cover *covers; /* one for each name of those files */
-    size_t cover_count;
 };
-/* Adds the open file if it is worth packing. `path` is its name in the snapshot, and `volume` the start of that. Both
- * must outlive `files`. */
-void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *volume, const char *path,
+/* Adds the open file if it is worth packing. `path` is its name in the snapshot, and must outlive `files`. */
+void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *path,
                        struct arena *arena);
-bool sparse_files__has(const struct sparse_files *files, const char *path);
 /* Shows the packed forms as the directory SPARSE_DIRECTORY. */
 const struct served_files *sparse_files__view(struct sparse_files *files, struct arena *arena);
 
+/* ---- sparse_mounts.c ---- */
+/* In restic's root directory, after the volumes and that view are mounted. Leaves the real files where it fails. */
+void sparse__mount_covers(const struct restic_cover *covers, size_t count);
+
 /* ---- sparse_unpack.c: in a restore ---- */
 /* These two work on the volume in the working directory. Before restic updates that, the first clones its large sparse
- * files, and returns descriptors by path. The second unpacks all packed files in place, shares their unchanged data
+ * files, and returns descriptors by path. The second unpacks and renames packed files, shares their unchanged data
  * with those clones, and takes `clones`, which may be NULL. */
 json_t *sparse__keep_clones(void);
 int sparse__unpack_volume(const char *token, json_t *clones, struct error *err);
-/* Copies a file of the snapshot, packed or not, as its plain content. Returns false after a failure. */
+/* Copies a packed file as its plain content. Returns false after a failure. */
 bool sparse__unpack_stream(const char *token, FILE *in, int out);
 
 #endif

@@ -166,15 +166,25 @@ static enum sparse_form read_head(const char *path, const char *token, struct un
     return form;
 }
 
+/* Keeps the times of the directory. */
+static bool rename_file(const char *from, const char *to)
+{
+    AUTO(free_memory) char *directory = xasprintf("%.*s", (int)(strrchr(to, '/') - to), to);
+    struct stat st;
+    return stat(directory, &st) == 0 && rename(from, to) == 0 &&
+           utimensat(AT_FDCWD, directory, (struct timespec[]){st.st_atim, st.st_mtim}, 0) == 0;
+}
+
 static int unpack_file(const FTSENT *file, const char *token, const json_t *clones, struct error *err)
 {
     const struct stat *st = file->fts_statp;
-    struct unpacking in = {.fd = -1, .clone = (int)helper__number(clones, file->fts_path, -1)};
+    AUTO(free_memory) char *path = xasprintf("%.*s", (int)(file->fts_pathlen - strlen(SPARSE_SUFFIX)), file->fts_path);
+    struct unpacking in = {.fd = -1, .clone = (int)helper__number(clones, path, -1)};
     const enum sparse_form form = read_head(file->fts_path, token, &in);
     int status = STATUS_OK;
     if (form == SPARSE_PACKED && st->st_size == in.head_bytes + in.map.data_blocks * SPARSE_BLOCK_BYTES) {
         in.fd = open(file->fts_path, O_RDWR | OPEN_FLAGS);
-        if (in.fd < 0 || !unpack_content(&in, st)) {
+        if (in.fd < 0 || !unpack_content(&in, st) || !rename_file(file->fts_path, path)) {
             status = error_errno(err, errno, "Failed to restore the sparse file \"%.200s\"", file->fts_path);
         }
     } else if (form != SPARSE_PLAIN) {
@@ -185,16 +195,15 @@ static int unpack_file(const FTSENT *file, const char *token, const json_t *clon
     return status;
 }
 
-/* Only its content shows that a file is packed, because the file may have been renamed while restic ran, and the pool
- * may have no attributes. Nothing else uses the volume. */
+/* An instance's own file with that suffix lacks the token. Nothing else uses the volume. */
 static int unpack_files(FTS *walk, const char *token, const json_t *clones, struct error *err)
 {
     for (const FTSENT *file = NULL; (file = fts_read(walk)) != NULL;) {
         if (file->fts_info == FTS_DNR || file->fts_info == FTS_ERR || file->fts_info == FTS_NS) {
             return error_errno(err, file->fts_errno, "Failed to list \"%.200s\"", file->fts_path);
         }
-        const bool may_be_packed = file->fts_info == FTS_F && file->fts_statp->st_size > 0 &&
-                                   file->fts_statp->st_size % SPARSE_BLOCK_BYTES == 0;
+        const bool may_be_packed = file->fts_info == FTS_F && file->fts_namelen > strlen(SPARSE_SUFFIX) &&
+                                   str_eq(strrchr(file->fts_name, '.'), SPARSE_SUFFIX);
         if (may_be_packed && unpack_file(file, token, clones, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -235,9 +244,6 @@ bool sparse__unpack_stream(const char *token, FILE *in, int out)
     AUTO(buf_free) struct buf head = {0};
     AUTO(sparse_map__free) struct sparse_map map = {0};
     const enum sparse_form form = sparse_map__read(in, token, &head, &map);
-    if (form == SPARSE_PLAIN) {
-        return helper__write_all(out, head.data, head.len) == 0 && !copy_bytes(in, out, INT64_MAX) && feof(in);
-    }
     int64_t done = 0;
     for (size_t i = 0; i < map.count && form == SPARSE_PACKED; i++) {
         const int64_t start = map.extents[i].first * SPARSE_BLOCK_BYTES;

@@ -1,10 +1,9 @@
 /* The file system that shows restic the packed forms of sparse files. Each of its files has a number as its name, and
- * is mounted over the real file. It has that file's metadata, so restic skips it whenever it would skip the real one.
+ * is mounted for a real file. It has that file's metadata, so restic skips it whenever it would skip the real one.
  * See sparse_files.h. The operations run in the threads of a child, and change nothing. */
 #include "sparse_files.h"
 
 #include "proto/core/cleanup.h"
-#include "proto/core/fnv.h"
 #include "served_mount.h"
 #include <fcntl.h>
 #include <linux/limits.h>
@@ -16,14 +15,13 @@
 enum {
     FIRST_ID = FUSE_ROOT_ID + 1,
     CACHE_S = 3600,
-    COVERS_MAX = 10000, /* each is a mount; restic reads further files with their holes */
+    FILES_MAX = 10000, /* each is a mount; restic reads further files with their holes */
     SPARE_DESCRIPTORS = 1000,
 };
 
 struct sparse_file {
     int fd;
-    const char *volume;
-    struct stat real, shown; /* from before the map was found, so that a later write changes the times */
+    struct stat shown; /* from before the map was found, so that a later write changes the times */
     struct sparse_map map;
     struct buf head;
 };
@@ -41,67 +39,25 @@ static int keep_descriptor(int fd)
     return fcntl(fd, F_DUPFD_CLOEXEC, SPARE_DESCRIPTORS);
 }
 
-/* All packed files have one device number. restic must not take those of different volumes or subvolumes for links. */
-static struct stat describe_packed(const struct sparse_file *file, const char *path)
+/* A file with several names stays as it is, because its other names could not follow it. */
+void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *path, struct arena *arena)
 {
-    struct stat st = file->real;
-    st.st_size = (off_t)file->head.len + file->map.data_blocks * SPARSE_BLOCK_BYTES;
-    if (st.st_nlink > 1) {
-        st.st_ino ^= fnv64(FNV64_BASIS, path, strlen(path)) >> 2U;
-    }
-    return st;
-}
-
-static bool add_file(struct sparse_files *files, int fd, const struct stat *st, const char *volume, const char *path,
-                     struct arena *arena)
-{
-    struct sparse_file file = {.fd = -1, .volume = volume, .real = *st};
-    if (sparse_map__find(fd, st->st_size, &file.map) && sparse__is_worth_packing(&file.map)) {
+    struct sparse_file file = {.fd = -1, .shown = *st};
+    if (st->st_nlink == 1 && files->count < FILES_MAX && sparse_map__find(fd, st->st_size, &file.map) &&
+        sparse__is_worth_packing(&file.map)) {
         file.fd = keep_descriptor(fd);
     }
     if (file.fd < 0) {
         sparse_map__free(&file.map);
-        return false;
-    }
-    sparse_map__format(&file.map, files->token, &file.head);
-    file.shown = describe_packed(&file, path);
-    files->items = arena_grow(arena, files->items, files->count, sizeof file);
-    files->items[files->count++] = file;
-    return true;
-}
-
-/* Returns the number of the file that this is another name of, or else the next number. */
-static size_t find_link(const struct sparse_files *files, const struct stat *st, const char *volume)
-{
-    for (size_t i = 0; i < files->count && st->st_nlink > 1; i++) {
-        const struct sparse_file *file = &files->items[i];
-        if (file->real.st_ino == st->st_ino && file->real.st_dev == st->st_dev && str_eq(file->volume, volume)) {
-            return i;
-        }
-    }
-    return files->count;
-}
-
-void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *volume, const char *path,
-                       struct arena *arena)
-{
-    const size_t number = find_link(files, st, volume);
-    if (number == files->count && (files->cover_count >= COVERS_MAX || !add_file(files, fd, st, volume, path, arena))) {
         return;
     }
-    files->covers = arena_grow(arena, files->covers, files->cover_count, sizeof *files->covers);
-    files->covers[files->cover_count++] =
-        (struct restic_cover){arena_printf(arena, SPARSE_DIRECTORY "/%zu", number), path, st->st_ino};
-}
-
-bool sparse_files__has(const struct sparse_files *files, const char *path)
-{
-    for (size_t i = 0; i < files->cover_count; i++) {
-        if (str_eq(files->covers[i].target, path)) {
-            return true;
-        }
-    }
-    return false;
+    sparse_map__format(&file.map, files->token, &file.head);
+    file.shown.st_size = (off_t)file.head.len + file.map.data_blocks * SPARSE_BLOCK_BYTES;
+    files->items = arena_grow(arena, files->items, files->count, sizeof file);
+    files->covers = arena_grow(arena, files->covers, files->count, sizeof *files->covers);
+    files->covers[files->count] =
+        (struct restic_cover){arena_printf(arena, SPARSE_DIRECTORY "/%zu", files->count), path, st->st_ino};
+    files->items[files->count++] = file;
 }
 
 /* ---- metadata ---- */
