@@ -78,11 +78,11 @@ def only_replica_shrinks_in_full_pool() -> None:
     home, other, _ = start_with_log("xfs", 1)
     fill_pool(other)
     shell(home, "db", f"head -c {3 * MIB} /dev/urandom >/new")
-    fails(home, f"the replica on {other.name}", "replica", "update", "db")  # growth gets nothing of the reserve
+    fails(home, "No space left", "replica", "update", "db")  # growth gets nothing of the reserve
 
     shell(home, "db", f"rm /log; head -c {30 * MIB} /dev/urandom >/large")  # this exceeds the reserve
     kept = replicas(home, "db")[other.name]["taken_at"]
-    fails(home, f"the replica on {other.name}", "replica", "update", "db")
+    fails(home, "No space left", "replica", "update", "db")
     assert replicas(home, "db")[other.name]["taken_at"] == kept
 
     shell(home, "db", "rm /large")

@@ -60,7 +60,8 @@ def users_pause_outlasts_daemon_in_copy() -> None:
     """The user's last word during the copy decides."""
     member = start_writers()
     for command in "pause", "start":
-        with waiting_at(member, "quiesce:paused", lambda: member.rest.post(SNAPSHOTS, {}, wait=False)):
+        copy = {"name": f"at-{command}", "source": {"type": "copy", "source": "a"}}
+        with waiting_at(member, "quiesce:paused", lambda: member.rest.post("/1.0/instances", copy, wait=False)):
             member.covey(command, "a")
             member.kill()
         if command == "start":
