@@ -180,8 +180,7 @@ def dead_pool_without_healing_is_left_by_its_advice() -> None:
     wait_until(lambda: "is offline" in fails(leader, "", "delete", "db-lost"), SECONDS, "an offline member", every=2)
     assert "give-up" not in fails(leader, f"cluster remove --force --host-is-off {home.name}", "delete", "db-lost")
     home.start()
-    cluster.wait_online(SECONDS)
-    leader.covey("delete", "db-lost")
+    wait_until(lambda: leader.covey("delete", "db-lost", check=False).returncode == 0, SECONDS, "the deletion", every=2)
     leader.covey("storage", "volume", "delete", "data", "files-lost")
     assert list(locations(leader)) == ["db"]
     plug_in(home)
