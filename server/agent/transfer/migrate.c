@@ -1,5 +1,5 @@
-/* The sessions of migrations (see migrate.h). A session is identified by its operation's UUID, and lasts from its request
- * until it is completed or abandoned. Runs on the calls' threads; the watcher thread expires idle sessions. */
+/* The sessions of migrations (see migrate.h). A session is identified by its operation's UUID, and lasts from its
+ * request until it is completed or abandoned. Runs on the calls' threads; the watcher thread expires idle sessions. */
 #include "migrate_private.h"
 
 #include "proto/core/secret.h"

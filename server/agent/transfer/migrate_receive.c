@@ -1,4 +1,5 @@
-/* Receives a volume or an instance, with its snapshots, from another server (see migrate.h). Runs on the calls' threads. */
+/* Receives a volume or an instance, with its snapshots, from another server (see migrate.h). Runs on the calls'
+ * threads. */
 #include "migrate_private.h"
 
 #include "custom_transfer.h"
