@@ -16,6 +16,7 @@
 #include "server/core/base/data_guard.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
+#include "server/core/base/quota.h"
 #include "server/core/events/events.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/keys/spelling.h"
@@ -392,6 +393,7 @@ struct removal {
     struct volume_filter filter;
     struct volume *volume;
     Covey__Internal__V1__VolumeSpec *spec;
+    int64_t is_lost_copy; /* its disk may never return, so the deletion does not wait for its pool */
 };
 
 /* A restricted client learns only about the users in its own projects. */
@@ -434,7 +436,10 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
 static int read_removal(struct sql *sql, void *ud, struct error *err)
 {
     struct removal *in = ud;
-    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK) {
+    if (volume_find(sql, &in->filter, in->arena, &in->volume, err) != STATUS_OK ||
+        sql_get_int(sql, &in->is_lost_copy, err,
+                    "SELECT count(*) FROM storage_volumes_config WHERE storage_volume_id = ?1 AND key = ?2", "is",
+                    in->volume->id, QUOTA_LEFT) != STATUS_OK) {
         return (int)err->code;
     }
     return volume_spec(sql, in->volume, in->arena, &in->spec, err);
@@ -446,7 +451,7 @@ static int delete_locked(struct rpc_call *call, struct removal *in, struct error
 {
     bool there = daemon_read(the_daemon, DB_LINEARIZABLE, read_removal, in, NULL, ERROR_IGNORED) == STATUS_OK;
     int64_t id = there ? in->volume->id : 0;
-    if (there && volume_check_pool_mounted(in->volume->member, in->spec, err) != STATUS_OK) {
+    if (there && in->is_lost_copy == 0 && volume_check_pool_mounted(in->volume->member, in->spec, err) != STATUS_OK) {
         return (int)err->code;
     }
     in->volume = NULL;
