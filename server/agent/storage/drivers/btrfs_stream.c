@@ -41,7 +41,7 @@ bool btrfs__same_ancestor(const struct stream_copy *before, const struct stream_
 }
 
 /* Version 1 has no command for holes, so a difference writes each hole that has grown as zeros, in its whole length.
- * Recent kernels punch holes with version 2. The file of an optimized backup keeps version 1, which all readers know. */
+ * Recent kernels punch holes with version 2. The file of an optimized backup keeps version 1, for older readers. */
 static int send_stream(int fd, struct btrfs_ioctl_send_args args)
 {
     struct btrfs_ioctl_send_args newer = args;
