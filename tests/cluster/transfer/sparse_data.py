@@ -120,8 +120,8 @@ def describe(path: pathlib.Path) -> object:
     if path.is_symlink():
         return path.readlink(), info.st_uid
     attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
-    data = path.is_dir() or content(path)
-    return data, info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, info.st_nlink, attributes
+    data = path.is_dir() or (content(path), info.st_nlink)
+    return data, info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, attributes
 
 
 def describe_all(member: Member, name: str) -> dict[str, object]:
