@@ -129,7 +129,7 @@ DIFFERENCES = {
     "MAAS and joining": (OTHER_RESULT, []),
     "Interfaces and addresses in use": (LXD_ONLY, []),
     "Project limits": (LXD_ONLY, []),
-    "Size of a disk": (LXD_ONLY, []),
+    "Size of a disk": (LXD_ONLY, [r"(volume |pool volume\.)size=1Ei?B"]),
     "Restricted projects": (LXD_ONLY, []),
     "VXLAN port": (OTHER_RESULT, []),
     "Time zone": (OTHER_RESULT, []),
