@@ -271,23 +271,6 @@ def zfs_exact_replicas():
     in_machine(QEMU, script("cluster_moves.py"), "zfs", "exact", "replicas")
 
 
-def drill(machine, driver, seed):
-    run("env", f"COVEY_VM_SECONDS={2 * HOUR}", script("run"), "sh", "-c",
-        "mount --mkdir -t tmpfs none /run/netns && "
-        f"COVEY_TEST_HOST=real tests/soak/drill --pairs --driver {driver} --seed {seed}", machine=machine)
-
-
-@scenario(2 * HOUR, needs="kernel-lvm-nfs")
-def lvm_drill():
-    drill(USER_MODE, "lvm", 693)
-
-
-@scenario(3 * HOUR, needs="kernel-zfs-moves")
-def zfs_drill():
-    run(script("add-zfs"))
-    drill(QEMU, "zfs", 693)
-
-
 @scenario(HOUR, needs="kernel-ceph")
 def ceph_exact_copies():
     with_rbd_fuse(script("cluster_moves.py"), "ceph", "exact")

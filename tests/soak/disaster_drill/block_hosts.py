@@ -92,6 +92,10 @@ class BlockHosts(DrillHosts):
     def wait_online(self, seconds=SLOW_SECONDS, names=None):
         super().wait_online(seconds, names)
 
+    def create_pool(self, request):
+        """Three hosts that format their disks in one slow machine can cost the leader its election."""
+        wait_until(lambda: self[1].rest.post("/1.0/storage-pools", request) or True, SLOW_SECONDS, "the pool", every=5)
+
     def create_pools(self, size_mib):
         for member in self:
             member.create_dir_disk(size_mib)
@@ -100,7 +104,7 @@ class BlockHosts(DrillHosts):
             for member in self:
                 self[1].rest.post(f"/1.0/storage-pools?target={member.name}",
                                   {"name": pool, "driver": pool, "config": member.pool_config(pool, size_mib)})
-            self[1].rest.post("/1.0/storage-pools", {"name": pool, "driver": pool, "config": config})
+            self.create_pool({"name": pool, "driver": pool, "config": config})
 
     def power_off(self, member, clean=False):
         """ZFS must be exported, so it keeps its cached writes."""

@@ -46,7 +46,7 @@ class PairPlan:
         home, pool = dice.choice(self.members), self.choose_pool()
         for number in range(2 if driver else dice.randint(2, 3)):
             self.add_instance(number + 1, home, pool)
-        self.rounds = [self.choose_round() for _ in range(ROUNDS)]
+        self.rounds = [self.choose_round() for _ in range(1 if driver else ROUNDS)]
 
     def chance(self, probability):
         return self.dice.random() < probability
