@@ -10,7 +10,8 @@ from .recovery import Recovery
 from .world import World
 
 STEPS = (*DISASTERS, "job", "failover", "rescue", "takeover", "return", "removal", "restore")
-PAIR_STEPS = (*FAULTS, "lag", "failover", "takeover", "older-replica", "freed-space", "move", "removal")
+PAIR_STEPS = (*FAULTS, "lag", "failover", "takeover", "older-replica", "newer-backup", "freed-space", "move",
+              "removal")
 
 
 def drill(world):

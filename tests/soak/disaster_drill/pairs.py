@@ -203,6 +203,13 @@ class Rounds:
                     and numbers - self.present_writes(one) and copy.name not in report]
         self.world.eventually("the doctor omits a newer copy", unnamed)
 
+    def check_report_of_backup(self):
+        """After a failover that lacks writes of the backup."""
+        advice = f"covey backup restore {self.world.target.name} {self.subject.name} "
+        self.world.eventually("the doctor omits a newer backup", lambda: advice not in " ".join(
+            self.world.attempt("doctor --details").stdout.split()))
+        self.world.taken.append("newer-backup")
+
     def respond(self, plan, source, newest):
         stopped = [one for one in self.plan.instances
                    if self.faults[0].causes_failover and self.faults[0].hits(one)]
@@ -215,6 +222,9 @@ class Rounds:
                 self.take_over(one, source, promised[one])
         if self.subject in stopped and newest - self.present_writes(self.subject):
             self.world.taken.append("older-replica")
+        if self.subject in stopped and plan.backup and \
+                list(self.ledger.backups.values())[-1] - self.present_writes(self.subject):
+            self.check_report_of_backup()
         if self.frees_space(plan):
             self.free_space()
 

@@ -90,7 +90,8 @@ class World(Session):
             self.hosts.import_image()
         self.request("POST", "/1.0/projects", {"name": TENANT, "config": {
             "features.images": "false", "restricted": "true", "restricted.backups": "allow",
-            "restricted.snapshots": "allow", "restricted.devices.nic": "allow"}})
+            "restricted.snapshots": "allow", "restricted.devices.nic": "allow",
+            "restricted.virtual-machines.lowlevel": "allow"}})
         for project in ("default", TENANT):
             self.request("PUT", f"/1.0/profiles/default?project={project}",
                          {"devices": devices, "config": {"replica.schedule": "0 0 29 2 *"}})
