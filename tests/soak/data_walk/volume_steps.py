@@ -158,7 +158,7 @@ def refresh_grown_volume(walk, instance):
     twin = instance_steps.create_copy(walk, instance, pool=instance.pool)
     checks.check_records(walk)
     copy = walk.model.volume(twin.attached[volume.device])
-    for size in ("32MiB", ""):
+    for size in (f"{32 << 20}B", ""):  # a refresh writes a size in bytes
         resize(walk, volume, size)
         actions.write(walk, instance)
         walk.covey(instance_steps.copy_command(instance, twin) + " --stateless --refresh")
