@@ -20,3 +20,9 @@ class DrillHost(Host):
 
 class DrillHosts(Hosts):
     member_class = DrillHost
+
+    def boot(self, member):
+        """For a moment, the new interface answers ARP with a random MAC address. The others must not keep that."""
+        super().boot(member)
+        for other in self:
+            other.shell("ip", "neighbour", "flush", "to", member.host)
