@@ -32,12 +32,14 @@ static int compare_ranges(const void *left, const void *right)
 /* Extends the last range if the new one begins in it or right after it. Needs space for one more range. */
 static void append_range(struct disk_changes *changes, struct segment_range range)
 {
-    struct segment_range *last = changes->count > 0 ? &changes->ranges[changes->count - 1] : NULL;
-    if (last != NULL && range.first >= last->first && range.first <= last->end) {
-        last->end = MAX(last->end, range.end);
-        return;
+    if (changes->count > 0) {
+        struct segment_range *last = &changes->ranges[changes->count - 1];
+        if (range.first >= last->first && range.first <= last->end) {
+            last->end = MAX(last->end, range.end);
+            return;
+        }
+        changes->is_unsorted = changes->is_unsorted || range.first < last->first;
     }
-    changes->is_unsorted = changes->is_unsorted || (last != NULL && range.first < last->first);
     changes->ranges[changes->count++] = range;
 }
 
