@@ -7,8 +7,8 @@
 #include "server/core/base/list_window.h"
 #include "warnings.h"
 
-/* Inside a transaction. If the instance's pool was created again on its member after the instance had last started,
- * *advice says so, and how to check what is left. Otherwise it is NULL. */
+/* Inside a transaction. If the instance's pool was created again on its member after the instance had last started, or
+ * is unavailable there, *advice says so, and how to check what is left. Otherwise it is NULL. */
 int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
                               const char **advice, struct error *err);
 

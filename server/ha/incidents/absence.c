@@ -56,7 +56,7 @@ static const char *make_title(const struct story *story)
     } else if (story->planned_until_ns != 0) {
         state = "is back after a reboot";
     } else if (story->parts[0]->condition->kind == WARNING_REPLICA_STARTED) {
-        return arena_printf(story->arena, "Instances have failed over from %s", member->name);
+        state = "could not run instances, which have failed over";
     } else if (is_silent(story) && member->online) {
         state = "does not answer";
     } else if (is_silent(story)) {
