@@ -55,7 +55,8 @@ def check_volumes(member: Member) -> None:
     warns(member, "storage volume attach default data a /data")
     check_volume_keys(member)
     warns(member, "storage volume set default data backups.schedule=@never", "default/data is not backed up to off")
-    warns(member, "storage volume attach default data b /data", 'Instance "b": The volume default/data is not backed')
+    warns(member, "storage volume attach default data b /data", 'Instance "b": The volume default/data is not backed',
+          "now shares")
     warns(member, "storage volume unset default data backups.schedule")
     warns(member, "config device add b srv disk source=/srv path=/srv", "host's path /srv")
     for name in ("a", "b"):
@@ -114,7 +115,8 @@ def weakened_failover_is_warned_of() -> None:
     member.covey("profile", "create", "safe", stdin="")
     member.covey("profile", "set", "safe", "replica.members=2", "replica.schedule=@daily")
     warns(member, f"init --empty db -p default -p safe --volume data:/data --target {member.name}")
-    warns(member, "copy db test --no-profiles -s default --share-volumes", 'Instance "db": It can no longer fail over')
+    warns(member, "copy db test --no-profiles -s default --share-volumes", 'Instance "db": It can no longer fail over',
+          "now shares")
     warns(member, "delete test")
     warns(member, "profile set safe replica.schedule=@weekly", "updated less often: every week instead of every day")
     warns(member, f"cluster set {other.name} scheduler.instance=manual", "It gets 1 replica instead of 2")
