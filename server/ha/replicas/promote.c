@@ -141,6 +141,22 @@ static int note_newer_copies(struct sql *sql, struct promotion_check *in, const 
     return STATUS_OK;
 }
 
+/* The replica may also have volumes that the instance has detached since. Those stay behind. */
+static void keep_promoted_volumes(Covey__V1__InstanceReplica *replica, const struct followers *promoted,
+                                  struct arena *arena)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < replica->n_volumes; i++) {
+        for (const struct volume *one = promoted->volumes; one < promoted->volumes + promoted->count; one++) {
+            if (str_eq(replica->volumes[i], arena_printf(arena, "%s/%s", one->pool, one->name))) {
+                replica->volumes[kept++] = replica->volumes[i];
+                break;
+            }
+        }
+    }
+    replica->n_volumes = kept;
+}
+
 static int make_plan(struct sql *sql, struct promotion_check *in, const struct replica_choice *choice,
                      struct error *err)
 {
@@ -155,6 +171,7 @@ static int make_plan(struct sql *sql, struct promotion_check *in, const struct r
     in->promotion.instance = in->instance->id;
     in->promotion.target = chosen->replica->member;
     in->plan.replica = replica_render(&choice->assessment, chosen, in->arena);
+    keep_promoted_volumes(in->plan.replica, &choice->volumes, in->arena);
     in->plan.former_location = (char *)in->instance->member_name;
     in->plan.starts = power_should_run(in->instance->power.state);
     in->plan.lossless = chosen->lossless;

@@ -499,12 +499,13 @@ static void report_keys(const struct backup_run *run)
 static int read_omitted_volumes(struct sql *sql, void *ud, struct error *err)
 {
     const struct backup_run *run = ud;
-    return carried_volumes_report_others(sql, last_part(run)->owner.instance, "The backup", run->op, err);
+    return carried_volumes_report_others(sql, last_part(run)->owner.instance, !last_part(run)->row.without_snapshots,
+                                         "The backup", run->op, err);
 }
 
 static int complete_set(struct backup_run *run, struct error *err)
 {
-    if (!has_named_target(run) && run->set.attached_count >= run->set.count && backup_set_has_volumes(run->asked) &&
+    if (!has_named_target(run) && last_part(run)->owner.instance != NULL && backup_set_has_volumes(run->asked) &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_omitted_volumes, run, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -39,6 +39,23 @@ void references_set_observer(void (*observer)(int64_t instance))
     change_observer = observer;
 }
 
+int references_describe_detached(struct sql *sql, int64_t instance, const char *subject, struct arena *arena,
+                                 const char **out, struct error *err)
+{
+    struct sql_stmt *row = sql_query(
+        sql,
+        "SELECT group_concat('\"' || name || '\"', ', ') FROM storage_volumes WHERE id IN (SELECT r.storage_volume_id"
+        " FROM instances_snapshots s JOIN instances_snapshots_references r ON r.snapshot_id = s.id"
+        " WHERE s.instance_id = ?1 EXCEPT SELECT storage_volume_id FROM instances_disks WHERE instance_id = ?1)",
+        "i", instance);
+    *out = NULL;
+    if (sql_next(row) && !str_empty(sql_text(row, 0))) {
+        *out = arena_printf(arena, "%s lacks the custom volumes that only the instance's snapshots attach: %s", subject,
+                            sql_text(row, 0));
+    }
+    return sql_done(row, err);
+}
+
 void references_note_change(int64_t instance)
 {
     if (change_observer != NULL) {

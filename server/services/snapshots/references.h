@@ -16,6 +16,10 @@ const char *reference_column(enum reference_kind kind);
 int references_copy(struct sql *sql, int64_t from, int64_t to, struct error *err);
 /* The instance's snapshots refer to the volume `to` instead of `from`. With 0, that volume is gone for them. */
 int references_map_volume(struct sql *sql, int64_t instance, int64_t from, int64_t to, struct error *err);
+/* In any transaction: a sentence about the volumes that only the instance's snapshots attach, and that `subject`
+ * therefore lacks. *out is NULL if there are none. */
+int references_describe_detached(struct sql *sql, int64_t instance, const char *subject, struct arena *arena,
+                                 const char **out, struct error *err);
 
 /* Reports that a rename changes what is stored of an instance, which has no lifecycle event for that. */
 void references_note_change(int64_t instance);

@@ -21,7 +21,10 @@ struct lookup {
 
 static bool will_use_profile(const struct disk_user *user, int64_t profile, bool uses_now)
 {
-    bool uses = user->profiles == NULL && uses_now;
+    if (user->profiles == NULL) {
+        return uses_now;
+    }
+    bool uses = false;
     for (size_t i = 0; i < user->profile_count; i++) {
         uses |= user->profiles[i] == profile;
     }
@@ -76,6 +79,9 @@ static int find_relation(struct sql *sql, const struct lookup *in, enum disk_ori
                          struct error *err)
 {
     *is_related = false;
+    if (origin == DISK_WITHOUT_MEMBER) {
+        return is_name_unique(sql, in->volume, is_related, err);
+    }
     if (origin != DISK_FROM_PROFILE && origin != DISK_FROM_ELSEWHERE) {
         return STATUS_OK;
     }
@@ -137,6 +143,7 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
     static const char *const SUBJECTS[] = {
         [DISK_FROM_PROFILE] = "A profile's disk",
         [DISK_FROM_ELSEWHERE] = "On that member or in that project, disk",
+        [DISK_WITHOUT_MEMBER] = "Several members have a volume of that name, and disk",
         [DISK_FROM_FILE] = "Without its data, disk",
         [DISK_UNCOVERED] = "Without the instance's own device, the profile's disk",
     };
@@ -153,6 +160,9 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
     if (origin == DISK_FROM_FILE) {
         return (int)err->code;
     }
+    if (origin == DISK_WITHOUT_MEMBER) {
+        return error_hint(err, "choose another name, or name the volume's member with --target to share it");
+    }
     if (origin == DISK_UNCOVERED) {
         return error_hint(err, "set the device's type to none instead, or its source to that volume to share it");
     }
@@ -164,6 +174,36 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
 
 /* ---- deliberate sharing ---- */
 
+int namesakes_find_sharing(struct sql *sql, const struct disk_user *user, const struct device_set *disks,
+                           struct arena *arena, const char **out, struct error *err)
+{
+    struct volume *volumes = NULL;
+    size_t count = 0;
+    const char *list = NULL;
+    *out = NULL;
+    if (volumes_attached(sql, user->project, user->member, disks, arena, &volumes, &count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < count; i++) {
+        struct volume_holder holder = {};
+        if (volume_holder_find(sql, &volumes[i], user->id, arena, &holder, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (holder.id != 0) {
+            list = arena_printf(arena, "%s%s%s/%s with %s", list != NULL ? list : "", list != NULL ? ", and " : "",
+                                volumes[i].pool, volumes[i].name,
+                                namesake_describe_holder(sql, holder.id, user->project, arena));
+        }
+    }
+    if (list != NULL) {
+        *out = arena_printf(arena,
+                            "The instance now shares the storage volume %s. The snapshots, copies, exports, moves and "
+                            "replicas of both leave out a shared volume.",
+                            list);
+    }
+    return STATUS_OK;
+}
+
 struct sharing {
     const struct disk_user *user;
     const struct device_set *disks;
@@ -174,25 +214,7 @@ struct sharing {
 static int read_sharing(struct sql *sql, void *ud, struct error *err)
 {
     struct sharing *in = ud;
-    struct volume *volumes = NULL;
-    size_t count = 0;
-    in->text = NULL;
-    if (volumes_attached(sql, in->user->project, in->user->member, in->disks, in->arena, &volumes, &count, err) !=
-        STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < count; i++) {
-        struct volume_holder holder = {};
-        if (volume_holder_find(sql, &volumes[i], in->user->id, in->arena, &holder, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-        if (holder.id != 0) {
-            in->text = arena_printf(in->arena, "%s%s%s/%s with %s", in->text != NULL ? in->text : "",
-                                    in->text != NULL ? ", and " : "", volumes[i].pool, volumes[i].name,
-                                    namesake_describe_holder(sql, holder.id, in->user->project, in->arena));
-        }
-    }
-    return STATUS_OK;
+    return namesakes_find_sharing(sql, in->user, in->disks, in->arena, &in->text, err);
 }
 
 const char *namesakes_describe_sharing(const struct disk_user *user, const struct device_set *disks,
@@ -200,12 +222,7 @@ const char *namesakes_describe_sharing(const struct disk_user *user, const struc
 {
     struct sharing in = {user, disks, arena};
     /* The change is stored, so a failure to describe it must not fail the request. */
-    if (!volumes_any_attached(disks, arena) ||
-        daemon_read(the_daemon, DB_LOCAL, read_sharing, &in, NULL, ERROR_IGNORED) != STATUS_OK || in.text == NULL) {
-        return NULL;
-    }
-    return arena_printf(arena,
-                        "The instance now shares the storage volume %s. The snapshots, copies, exports, moves and "
-                        "replicas of both leave out a shared volume.",
-                        in.text);
+    const bool is_known = volumes_any_attached(disks, arena) &&
+                          daemon_read(the_daemon, DB_LOCAL, read_sharing, &in, NULL, ERROR_IGNORED) == STATUS_OK;
+    return is_known ? in.text : NULL;
 }

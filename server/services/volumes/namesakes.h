@@ -16,7 +16,7 @@ struct disk_user { /* an instance, as it will be */
     size_t profile_count;
 };
 
-/* How an instance gets a disk whose volume the request does not name. */
+/* How an instance gets a disk whose volume the request does not identify. */
 enum disk_origin {
     /* With a profile that the request names or changes. The holder must use that profile too, or no other volume may
      * have the name. */
@@ -24,6 +24,8 @@ enum disk_origin {
     /* With a move, failover or copy to the place of a namesake. The two instances must have shared the disk's former
      * volume, or the holder must use the disk's profile too and keep its volumes per member. */
     DISK_FROM_ELSEWHERE,
+    /* As a device of a new instance, whose request leaves the member to placement. No other volume may have the name. */
+    DISK_WITHOUT_MEMBER,
     DISK_FROM_FILE, /* with an import or from another server: never */
     DISK_UNCOVERED, /* through the removal of the device that has hidden a profile's: never */
 };
@@ -39,7 +41,10 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
 const char *namesake_describe_holder(struct sql *sql, int64_t holder, int64_t project, struct arena *arena);
 
 /* For disks that a stored instance has just got: sentences about the volumes that another instance has held so far, or
- * NULL. Blocks. */
+ * NULL. */
+int namesakes_find_sharing(struct sql *sql, const struct disk_user *user, const struct device_set *disks,
+                           struct arena *arena, const char **out, struct error *err);
+/* The same outside a transaction. Blocks. */
 const char *namesakes_describe_sharing(const struct disk_user *user, const struct device_set *disks,
                                        struct arena *arena);
 

@@ -1,4 +1,6 @@
 """No name leads to the volume that another instance has to itself, unless a request means that volume."""
+import os
+
 from harness import Cluster, Member, main, needs_covey, test, wait_until
 from replicated import SECONDS, create, problems, start_cluster
 
@@ -80,6 +82,45 @@ def a_profile_means_no_unrelated_volume() -> None:
     assert "another instance's own volume" in refusal(member, "move first --target node1 -c volumes.follow=false")
     run(member, "profile set disks volumes.follow=false", "move first --target node1")
     assert users(member) == {"node1": ["db", "first"], "node2": []}
+
+
+@test(120, cost="slow")
+def placement_chooses_no_other_instances_volume() -> None:
+    member = start(2)
+    create_volumes(member, 1, 2)
+    for name, number in ("db", 1), ("web", 2):
+        run(member, f"init --empty {name} --target node{number}", f"config device add {name} data {DISK}")
+    assert "--target" in refusal(member, "init --empty new --volume data:/data")
+    assert SHARES in run(member, "init --empty new --volume data:/data --target node1")
+    assert users(member) == {"node1": ["db", "new"], "node2": ["web"]}
+
+
+@test(120, cost="slow")
+def a_detached_volume_is_left_out_visibly() -> None:
+    member = start(2)
+    run(member, "init --empty web --volume data:/data --target node1 -c replica.members=1 -c replica.schedule=@never",
+        "snapshot web first", "replica update web")
+    assert "default/data" in member.covey("replica", "promote", "web", "--dry-run").stdout
+    run(member, "storage volume detach default data web")
+    assert "default/data" not in member.covey("replica", "promote", "web", "--dry-run").stdout
+    for line in "copy web twin{}", f"export web {member.test.dir}/web{{}}.tar":
+        for options in [], ["--instance-only"]:
+            result = member.covey(*line.format(len(options)).split(), *options)
+            is_named = not options
+            assert ('snapshots attach: "data"' in result.stdout + result.stderr) == is_named, (line, result)
+
+
+@test(120, cost="slow")
+def a_restore_that_shares_names_the_other_instance() -> None:
+    member = start(1)
+    os.mkdir(f"{member.test.dir}/target")
+    run(member, "init --empty db", "init --empty web --volume data:/data",
+        f"backup target add vault {member.test.dir}/target", "backup create vault web",
+        "storage volume detach default data web", f"config device add db data {DISK}")
+    for is_new in True, False:
+        result = member.covey(*"backup restore vault web --in-place --keep-volumes --yes".split())
+        assert (SHARES in result.stdout + result.stderr) == is_new, result
+        assert users(member) == {"node1": ["db", "web"]}
 
 
 @test(120)

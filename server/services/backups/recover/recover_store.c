@@ -13,6 +13,7 @@
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/guard.h"
 #include "server/services/volumes/handlers.h"
+#include "server/services/volumes/namesakes.h"
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/shown_users.h"
 #include "server/services/volumes/snapshots.h"
@@ -341,6 +342,25 @@ static int store_snapshot(struct sql *sql, const struct recovery *recovery, size
     return store_volume_settings(sql, root, row.name, err);
 }
 
+static int note_sharing(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    const struct instance *before = recovery->root->present, *next = recovery->root->next;
+    const struct disk_user user = {next->id, next->project_id, next->member};
+    struct device_set added = {};
+    const char *text = NULL;
+    for (size_t i = 0; i < next->expanded.devices.count; i++) {
+        const struct device_settings *disk = &next->expanded.devices.items[i];
+        if (before == NULL || disk_volume(disk) != disk_volume(devices_find(&before->expanded.devices, disk->name))) {
+            *devices_add(&added, disk->name, recovery->arena) = *disk;
+        }
+    }
+    const int status = namesakes_find_sharing(sql, &user, &added, recovery->arena, &text, err);
+    if (text != NULL) {
+        recovery__note(recovery, "%s", text);
+    }
+    return status;
+}
+
 static int store_instance(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     struct recovery_instance *root = recovery->root;
@@ -348,7 +368,7 @@ static int store_instance(struct sql *sql, struct recovery *recovery, struct err
     if (recovery__adapt_settings(sql, recovery, err) != STATUS_OK ||
         (root->present != NULL ? replace_instance : insert_instance)(sql, recovery, err) != STATUS_OK ||
         instance_load(sql, recovery->project, recovery->name, recovery->arena, &root->next, err) != STATUS_OK ||
-        bind_disks(sql, recovery, root->next, err) != STATUS_OK ||
+        bind_disks(sql, recovery, root->next, err) != STATUS_OK || note_sharing(sql, recovery, err) != STATUS_OK ||
         store_volume_settings(sql, root, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -6,6 +6,7 @@
 #include "server/core/base/data_guard.h"
 #include "server/core/operations/warn.h"
 #include "server/model/backups/carried.h"
+#include "server/services/snapshots/references.h"
 #include "server/services/volumes/about.h"
 #include "server/services/volumes/import.h"
 #include "server/services/volumes/new_volumes.h"
@@ -31,14 +32,20 @@ int carried_volumes_find(struct sql *sql, const struct instance *instance, struc
     return STATUS_OK;
 }
 
-int carried_volumes_report_others(struct sql *sql, const struct instance *instance, const char *subject, struct op *op,
-                                  struct error *err)
+int carried_volumes_report_others(struct sql *sql, const struct instance *instance, bool with_snapshots,
+                                  const char *subject, struct op *op, struct error *err)
 {
     struct other_volume *others = NULL;
     size_t count = 0;
+    const char *detached = NULL;
     if (volumes_not_own(sql, instance->project_id, instance->id, instance->member, &instance->expanded, op_arena(op),
-                        &others, &count, err) != STATUS_OK) {
+                        &others, &count, err) != STATUS_OK ||
+        (with_snapshots &&
+         references_describe_detached(sql, instance->id, subject, op_arena(op), &detached, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (detached != NULL) {
+        op_warn(op, "%s.", detached);
     }
     if (count > 0) {
         op_warn(op, "%s lacks the custom volumes that are not the instance's own: %s.", subject,

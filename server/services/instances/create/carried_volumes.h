@@ -13,9 +13,10 @@
 /* Lists the instance's own volumes. Refuses more than a list may have. */
 int carried_volumes_find(struct sql *sql, const struct instance *instance, struct arena *arena, struct volume **out,
                          size_t *count, struct error *err);
-/* Warns of the attached volumes that are not its own. `subject` lacks them, and begins the sentence. */
-int carried_volumes_report_others(struct sql *sql, const struct instance *instance, const char *subject, struct op *op,
-                                  struct error *err);
+/* Warns of the volumes that it or its snapshots attach, and that are not its own. `subject` lacks them, and begins the
+ * sentence. */
+int carried_volumes_report_others(struct sql *sql, const struct instance *instance, bool with_snapshots,
+                                  const char *subject, struct op *op, struct error *err);
 /* Returns an entry of the list, which the caller owns. Pure. */
 json_t *carried_volume_describe(const struct instance *instance, const struct volume *volume,
                                 const struct volume_snapshot *snapshots, size_t count, struct arena *arena);

@@ -288,6 +288,14 @@ int copy_volumes_plan(struct sql *sql, struct creation *creation, struct error *
 {
     struct planning in = {creation, &creation->original};
     const struct device_set *disks = &in.from->expanded.devices;
+    const char *detached = NULL;
+    if (in.from->other_count > 0 && references_describe_detached(sql, in.from->instance->id, "The copy",
+                                                                 creation->arena, &detached, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (detached != NULL) {
+        add_note(&in, detached);
+    }
     if (!volumes_any_attached(disks, creation->arena)) {
         return STATUS_OK;
     }

@@ -91,13 +91,16 @@ static int check_namesakes(struct sql *sql, const struct creation *work, struct 
         const struct device_settings *kept = devices_find(&work->original.kept_disks, disk->name);
         const struct device_settings *original = devices_find(&work->original.expanded.devices, disk->name);
         const bool is_kept = kept != NULL && original != NULL;
-        if (disk_volume(disk) != DISK_UNBOUND || (!is_kept && devices_find(&work->own.devices, disk->name) != NULL)) {
+        const bool is_named = !is_kept && devices_find(&work->own.devices, disk->name) != NULL;
+        if (disk_volume(disk) != DISK_UNBOUND || (is_named && work->place.target != 0)) {
             continue;
         }
+        const enum disk_origin origin = is_kept    ? DISK_FROM_ELSEWHERE
+                                        : is_named ? DISK_WITHOUT_MEMBER
+                                                   : DISK_FROM_PROFILE;
         struct device_settings named = *disk;
         named.binding = is_kept ? original->binding : disk->binding; /* a copy may stay with its original's volume */
-        if (namesake_check(sql, &user, &named, is_kept ? DISK_FROM_ELSEWHERE : DISK_FROM_PROFILE, work->arena, err) !=
-            STATUS_OK) {
+        if (namesake_check(sql, &user, &named, origin, work->arena, err) != STATUS_OK) {
             member->lacks = volume_of_device(disk, work->arena);
             return (int)err->code;
         }

@@ -68,7 +68,8 @@ static int read_own(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < count; i++) {
         add_volume(in, &own[i], 0);
     }
-    return carried_volumes_report_others(sql, from->instance, "The transfer", in->sent->root->op, err);
+    return carried_volumes_report_others(sql, from->instance, in->sent->with_snapshots, "The transfer",
+                                         in->sent->root->op, err);
 }
 
 static int plan_volume(struct sql *sql, const struct opening *in, struct sent_volume *one, json_t *list,
