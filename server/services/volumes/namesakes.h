@@ -24,7 +24,7 @@ enum disk_origin {
     /* With a move, failover or copy to the place of a namesake. The two instances must have shared the disk's former
      * volume, or the holder must use the disk's profile too and keep its volumes per member. */
     DISK_FROM_ELSEWHERE,
-    /* As a device of a new instance, whose request leaves the member to placement. No other volume may have the name. */
+    /* As a device of a new instance whose member placement chooses. No other volume may have the name. */
     DISK_WITHOUT_MEMBER,
     DISK_FROM_FILE, /* with an import or from another server: never */
     DISK_UNCOVERED, /* through the removal of the device that has hidden a profile's: never */
