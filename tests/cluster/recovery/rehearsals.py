@@ -224,6 +224,8 @@ def rehearsal_checks_for_space():
         member.rest.post("/1.0/instances/web/files?path=/compressible", b"x" * (20 << 20))
         member.covey("backup", "create", "off", "web")
         (disk / "filler").write_bytes(bytes(25 << 20))
+        fails(member, "has too little free space", "web")
+        (disk / "filler").write_bytes(bytes(19 << 20))  # the copy would fit, but leave no reserve
         fails(member, "but the copy needs", "web")
         (disk / "filler").unlink()
         fails(member, "has less than 3 MiB free", "web", "--command", "sh -c 'cat /dev/zero >/all; sleep 600'")
