@@ -105,13 +105,14 @@ static int send_with_reserve(const struct cramped_update *update, struct error *
     const struct transfer *root = update->root;
     struct rpc_call **loans =
         (struct rpc_call **)arena_alloc(op_arena(root->op), transfer_count(update) * sizeof(void *));
+    const int former_failure = (int)err->code;
     size_t count = 0;
     for (size_t i = 0; i < transfer_count(update); i++) {
         loans[count] = is_first_in_pool(update, i) ? borrow_reserve(transfer_at(update, i)) : NULL;
         count += loans[count] != NULL;
     }
     if (count == 0) {
-        return (int)err->code;
+        return former_failure;
     }
     *err = (struct error)ERROR_INIT;
     int status = transfer_write(root, "discarded", write_discarded, (void *)root, err);

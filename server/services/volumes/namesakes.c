@@ -158,7 +158,7 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
                   disk->name, settings_get(&disk->options, "pool"), name,
                   namesake_describe_holder(sql, holder, user->project, arena));
     if (origin == DISK_FROM_FILE) {
-        return (int)err->code;
+        return STATUS_FAILED_PRECONDITION;
     }
     if (origin == DISK_WITHOUT_MEMBER) {
         return error_hint(err, "choose another name, or name the volume's member with --target to share it");
