@@ -26,9 +26,10 @@ static char *base_name(const struct cli *cli)
  * the result. */
 static char *path_in_directory(const struct cli *cli)
 {
-    const char *given = cli->argc > 3 ? cli->argv[3] : ".";
+    const bool is_given = cli->argc > 3;
+    const char *given = is_given ? cli->argv[3] : ".";
     struct stat st;
-    if (str_eq(given, "-") || stat(given, &st) < 0 || !S_ISDIR(st.st_mode)) {
+    if (is_given && (str_eq(given, "-") || stat(given, &st) < 0 || !S_ISDIR(st.st_mode))) {
         return NULL;
     }
     AUTO(free_memory) char *name = base_name(cli);
