@@ -1,6 +1,9 @@
 """The ports that lead to an instance end with it, unless they are kept for the next one of its name and project."""
+import concurrent.futures
+
+from crashes import waiting_at
 from exact_copies import sql
-from harness import Member, main, needs_covey, test
+from harness import Member, main, needs_covey, test, wait_until
 from overlay_cluster import NAME, OverlayCluster
 
 ADDRESS, FORWARD = "192.0.2.50", "198.51.100.2"
@@ -51,8 +54,20 @@ def check_withdrawal(member: Member) -> None:
     assert member.rest.get(BALANCERS) == [] and member.rest.get(f"{FORWARDS}/{FORWARD}")["ports"] == []
 
 
+def check_address_is_free_at_once(member: Member) -> None:
+    """The host gives up the address of a deleted instance's last port in the background."""
+    run(member, "init --empty former")
+    expose(member, 80, "former")
+    wait_until(lambda: f" {ADDRESS}/32 " in member.shell("ip", "addr"), 60, "the host to take the address")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        with waiting_at(member, "forwards:pending", lambda: run(member, "delete former")):
+            exposing = pool.submit(expose, member, 80, "web")
+            concurrent.futures.wait([exposing], timeout=0.5)
+        exposing.result()
+    assert exposed(member) == ["80 web"]
+
+
 def check_keeping(member: Member) -> None:
-    expose(member, 80, "web")
     run(member, "rebuild busybox web", "delete web --keep-ports")
     assert exposed(member) == ["80 web?"]
     failed = member.covey("launch", "busybox", "web", "-c", "raw.lxc=lxc.hook.pre-start=/bin/false", check=False)
@@ -95,6 +110,7 @@ def check_upgraded(member: Member) -> None:
 def ports_end_with_their_instance() -> None:
     member = start(1)[1]
     check_withdrawal(member)
+    check_address_is_free_at_once(member)
     check_keeping(member)
     check_projects(member)
     check_upgraded(member)

@@ -6,6 +6,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/model/networks/acl_rules.h"
+#include "server/services/networks/delivery/rules.h"
 
 #include <jansson.h>
 #include <string.h>
@@ -194,6 +195,8 @@ int failover_address_probe(const struct caller *caller, const char *project, con
     if (status != STATUS_OK || !probe.is_new) {
         return status;
     }
+    /* A member may still hold the address for a listener that has ended with its instance. */
+    rules_await_changed(PROBE_TIMEOUT_MS);
     Covey__Internal__V1__ProbeLinkAddressRequest request = COVEY__INTERNAL__V1__PROBE_LINK_ADDRESS_REQUEST__INIT;
     request.address = (char *)requested->address;
     const struct view *view = view_get();

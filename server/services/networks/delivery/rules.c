@@ -430,6 +430,7 @@ static int64_t send_pending(void *ud)
         json_decref(forwards);
         return BACKGROUND_DONE;
     }
+    crash_point("forwards:pending");
     /* Writes are answered in order, so an empty one waits for the commit of the change. */
     if (daemon_write(the_daemon, NULL, write_nothing, NULL, NULL, NULL, NULL, ERROR_IGNORED) == STATUS_OK) {
         struct error err = ERROR_INIT;
@@ -446,14 +447,20 @@ static int64_t send_pending(void *ud)
     return BACKGROUND_DONE;
 }
 
+static struct background_task sender = {.name = "forwards", .run = send_pending};
+
 void rules_forward_changed(const char *network, const char *address)
 {
-    static struct background_task task = {.name = "forwards", .run = send_pending};
     pthread_mutex_lock(&pending.lock);
     if (pending.forwards == NULL) {
         pending.forwards = json_object();
     }
     json_object_set_new(pending.forwards, address, json_string(network));
     pthread_mutex_unlock(&pending.lock);
-    background_task_request(&task);
+    background_task_request(&sender);
+}
+
+void rules_await_changed(int64_t timeout_ms)
+{
+    background_tasks_wait(sender.name, timeout_ms, ERROR_IGNORED);
 }

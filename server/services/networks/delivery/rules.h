@@ -43,6 +43,8 @@ int rules_send_acl(const char *name, const char *new_name, struct error *err);
 int rules_send_forwards(const char *network, const char *address, struct error *err);
 /* Sends one forward or load balancer in the background, after the current transaction. Never blocks. */
 void rules_forward_changed(const char *network, const char *address);
+/* Waits until those have been sent, or until the time is over. */
+void rules_await_changed(int64_t timeout_ms);
 /* Replaces all rules of one member. Blocks. */
 int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err);
 
