@@ -6,6 +6,7 @@ import {
   api,
   button,
   closed,
+  closeDialog,
   fill,
   fillDialog,
   follow,
@@ -50,6 +51,8 @@ await inBrowser(async (open) => {
   await button(row(page, "monday"), "Restore").click();
   await sees(page.locator("dialog"), "attaches the same volumes");
   await fillDialog(page, { "New name": "third" });
+  await sees(page.locator("dialog"), "default/data is now default/third-data");
+  await closeDialog(page);
   await closed(page);
   assert.equal((await api("/instances/third")).location, "node2");
 

@@ -154,7 +154,7 @@ def check_generations(member):
     member.covey("restart", "v1", "--force")
     seen = [generation(member, "v1")]
     assert seen == [first]
-    member.covey("config", "set", "v1", "boot.host_shutdown_timeout=0")  # the restores need not wait for its guest
+    member.covey("profile", "set", "default", "boot.host_shutdown_timeout=0")  # the restores need not wait for a guest
     for flags in (("--stateful",), ()):
         member.covey("restore", "v1", "warm", *flags)
         seen.append(generation(member, "v1"))
