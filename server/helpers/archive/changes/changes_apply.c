@@ -298,6 +298,9 @@ int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
     struct confined_result result = {0};
     receiver.scope = (enum copy_scope)helper__number(in, "scope", COPY_MAPPED);
     receiver.recorded = json_is_true(json_object_get(in, "recorded"));
+    if (json_is_true(json_object_get(in, "fills_pool"))) { /* no check becomes due, so the copy may take all space */
+        receiver.unchecked = INT64_MIN;
+    }
     if (changes__open_receiver(in, &receiver.to, &receiver.in, &receiver.manifest, err) != STATUS_OK) {
         return (int)err->code;
     }
