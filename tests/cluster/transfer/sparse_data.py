@@ -149,6 +149,8 @@ def plant_sparse_files(directory: pathlib.Path) -> None:
     (directory / "below").mkdir()
     (directory / "below/deep").touch()
     write(directory / "below/deep", 1 << 40, b"deep")
+    for name in "second", "below/third":
+        os.link(directory / "below/deep", directory / name)
     for name in "symbolic", "own.covey-sparse", "below", "below/deep":
         os.lchown(directory / name, owner, owner)
     os.setxattr(directory, "user.note", b"of the directory")
@@ -169,6 +171,8 @@ def check_manual_recovery(original: pathlib.Path) -> None:
     script, = re.findall(r"^unpack_sparse\(\) \(\n.*?(?=^```)", FORMAT_PAGE.read_text(), re.DOTALL | re.MULTILINE)
     subprocess.run(["sh", "-ec", script], cwd=top, check=True)
     assert content(restored) == content(original) and restored.stat().st_mode == original.stat().st_mode
+    restic("restore", "latest", "--include", "second.covey-sparse", "--target", str(top / "all"))
+    assert len({one.stat().st_ino for one in (top / "all").rglob("second.*")}) == 2, "linked with its snapshot"
 
 
 def check_sparse_files(kind: str) -> None:
@@ -181,6 +185,7 @@ def check_sparse_files(kind: str) -> None:
     member.covey("snapshot", "c", "s")
     then = describe_all(member, "c")
     write(files / "lastlog", 1 << 30, b"one more login")
+    write(files / "second", 0, b"only after the snapshot")
     wait_until_settled(files)
     back_up(member, "/1.0/instances/c")
     assert last_summary()["total_bytes_processed"] < 50 * MIB
@@ -228,6 +233,36 @@ def restic_skips_holes_on_xfs() -> None:
 @test(600, cost="long")
 def restic_skips_holes_on_dir() -> None:
     check_sparse_files("dir")
+
+
+@test(600, cost="long")
+def restic_skips_holes_in_unusual_places() -> None:
+    cluster = start_cluster()
+    cluster.import_image()
+    member = cluster[1]
+    member.covey("init", "busybox", "c", "-s", "a")
+    files = disks.root_of(member, "c") / "sparse"
+    plant_sparse_files(files)
+    (files / "divided").touch()  # its second name cannot be packed, so neither may the first
+    write(files / "divided", 270 * MIB, b"last")
+    os.chown(files / "divided", files.stat().st_uid, files.stat().st_gid)
+    os.link(files / "divided", files / "below" / ("n" * 250))
+    member.covey("snapshot", "c", "other-map")
+    for number in range(11000):
+        os.link(files / "plain", files / f"crowd-{number}")
+    member.covey("config", "set", "c", "security.privileged=true")
+    member.covey("start", "c")
+    member.covey("stop", "--force", "c")
+    key = back_up(member, "/1.0/instances/c")
+    assert last_summary()["total_bytes_processed"] < 1200 * MIB
+
+    restore(member, key, "copy", pool="a")
+    assert describe_all(member, "copy") == describe_all(member, "c")
+    for name in "c", "copy":
+        member.covey("restore", name, "other-map")
+        member.covey("start", name)
+        member.covey("stop", "--force", name)
+    assert describe_all(member, "copy") == describe_all(member, "c")
 
 
 def backup_processes(member: Member) -> list[int]:

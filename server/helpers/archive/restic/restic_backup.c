@@ -101,7 +101,7 @@ static int64_t measure_file(int fd, const struct stat *st)
     return bytes / (st->st_nlink > 1 ? (int64_t)st->st_nlink : 1);
 }
 
-/* A packed file could not be idmapped, and a host without FUSE can show none. */
+/* A host without FUSE can show no packed file. */
 static void survey_file(void *ud, int fd, const struct stat *st, const char *path)
 {
     struct saving *saving = ud;
@@ -114,10 +114,9 @@ static void survey_file(void *ud, int fd, const struct stat *st, const char *pat
     if (saving->surveyed + 1 == json_array_size(saving->volumes)) {
         saving->data_bytes += measure_file(fd, st);
     }
-    if (sparse__is_candidate(st) && mount->users < 0 &&
-        (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
+    if (sparse__is_candidate(st) && (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
         const char *name = arena_printf(arena, "%s/%s", mount->target, restic__unescape(arena, path, strlen(path)));
-        sparse_files__add(&saving->sparse, fd, st, name, arena);
+        sparse_files__add(&saving->sparse, fd, mount->users, name, arena);
     }
 }
 
@@ -128,6 +127,7 @@ static void prepare_sparse_files(struct saving *saving)
     sha256_hex(saving->parent.next.key, sizeof saving->parent.next.key, digest);
     memcpy(saving->sparse.token, digest, SPARSE_TOKEN_DIGITS);
     saving->sparse.is_unprivileged = saving->ids.count > 0;
+    saving->sparse.linked = json_object();
 }
 
 /* Finds flags and sparse files beside the first run. The latter stop that run with ABORTED. */

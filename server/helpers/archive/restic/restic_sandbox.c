@@ -154,8 +154,7 @@ static int enter_root(struct restic_session *session, const struct restic_run *r
     if (served >= 0 && attach_served(served, run->served_at, err) != STATUS_OK) {
         return (int)err->code;
     }
-    sparse__mount_covers(run->covers, run->cover_count);
-    if (helper__pivot_root(err) != STATUS_OK) {
+    if (sparse__mount_covers(run->covers, run->cover_count, err) != STATUS_OK || helper__pivot_root(err) != STATUS_OK) {
         return (int)err->code;
     }
     return chdir(access("/work", F_OK) == 0 ? "/work" : "/") == 0 ? STATUS_OK

@@ -44,18 +44,21 @@ struct sparse_files {
     char token[SPARSE_TOKEN_DIGITS + 1];
     bool is_unprivileged; /* restic runs in a user namespace */
     struct sparse_file *items;
-    struct restic_cover *covers; /* one for each of those */
+    size_t item_count;
+    struct restic_cover *covers; /* one for each name of those */
     size_t count;
+    json_t *linked; /* the positions of the items with several names, by device and inode */
 };
-/* Adds the open file if it is worth packing. `path` is its name in the snapshot, and must outlive `files`. */
-void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *path,
-                       struct arena *arena);
+/* Adds the open file if it is worth packing. `path` is its name in the snapshot, and must outlive `files`. `users` is
+ * that of its volume's restic_mount. */
+void sparse_files__add(struct sparse_files *files, int fd, int users, const char *path, struct arena *arena);
 /* Shows the packed forms as the directory SPARSE_DIRECTORY. */
 const struct served_files *sparse_files__view(struct sparse_files *files, struct arena *arena);
 
 /* ---- sparse_mounts.c ---- */
-/* In restic's root directory, after the volumes and that view are mounted. Leaves the real files where it fails. */
-void sparse__mount_covers(const struct restic_cover *covers, size_t count);
+/* In restic's root directory, after the volumes and that view are mounted. Leaves the real files where it cannot
+ * cover them, and covers all names of a file or none. */
+int sparse__mount_covers(const struct restic_cover *covers, size_t count, struct error *err);
 
 /* ---- sparse_unpack.c: in a restore ---- */
 /* These two work on the volume in the working directory. Before restic updates that, the first clones its large sparse

@@ -175,18 +175,34 @@ static bool rename_file(const char *from, const char *to)
            utimensat(AT_FDCWD, directory, (struct timespec[]){st.st_atim, st.st_mtim}, 0) == 0;
 }
 
-static int unpack_file(const FTSENT *file, const char *token, const json_t *clones, struct error *err)
+struct packed_volume {
+    const char *token;
+    const json_t *clones;
+    json_t *unpacked; /* as keys: the devices and inodes of the files, whose other names only need a rename */
+};
+
+static int unpack_failed(const FTSENT *file, struct error *err)
+{
+    return error_errno(err, errno, "Failed to restore the sparse file \"%.200s\"", file->fts_path);
+}
+
+static int unpack_file(const FTSENT *file, const struct packed_volume *volume, struct error *err)
 {
     const struct stat *st = file->fts_statp;
     AUTO(free_memory) char *path = xasprintf("%.*s", (int)(file->fts_pathlen - strlen(SPARSE_SUFFIX)), file->fts_path);
-    struct unpacking in = {.fd = -1, .clone = (int)helper__number(clones, path, -1)};
-    const enum sparse_form form = read_head(file->fts_path, token, &in);
+    AUTO(free_memory) char *inode = xasprintf("%ju:%ju", (uintmax_t)st->st_dev, (uintmax_t)st->st_ino);
+    if (json_object_get(volume->unpacked, inode) != NULL) {
+        return rename_file(file->fts_path, path) ? STATUS_OK : unpack_failed(file, err);
+    }
+    struct unpacking in = {.fd = -1, .clone = (int)helper__number(volume->clones, path, -1)};
+    const enum sparse_form form = read_head(file->fts_path, volume->token, &in);
     int status = STATUS_OK;
     if (form == SPARSE_PACKED && st->st_size == in.head_bytes + in.map.data_blocks * SPARSE_BLOCK_BYTES) {
         in.fd = open(file->fts_path, O_RDWR | OPEN_FLAGS);
         if (in.fd < 0 || !unpack_content(&in, st) || !rename_file(file->fts_path, path)) {
-            status = error_errno(err, errno, "Failed to restore the sparse file \"%.200s\"", file->fts_path);
+            status = unpack_failed(file, err);
         }
+        json_object_set_new(volume->unpacked, inode, json_true());
     } else if (form != SPARSE_PLAIN) {
         status = error_set(err, STATUS_DATA_LOSS, "The restored file \"%.200s\" is damaged", file->fts_path);
     }
@@ -196,7 +212,7 @@ static int unpack_file(const FTSENT *file, const char *token, const json_t *clon
 }
 
 /* An instance's own file with that suffix lacks the token. Nothing else uses the volume. */
-static int unpack_files(FTS *walk, const char *token, const json_t *clones, struct error *err)
+static int unpack_files(FTS *walk, const struct packed_volume *volume, struct error *err)
 {
     for (const FTSENT *file = NULL; (file = fts_read(walk)) != NULL;) {
         if (file->fts_info == FTS_DNR || file->fts_info == FTS_ERR || file->fts_info == FTS_NS) {
@@ -204,7 +220,7 @@ static int unpack_files(FTS *walk, const char *token, const json_t *clones, stru
         }
         const bool may_be_packed = file->fts_info == FTS_F && file->fts_namelen > strlen(SPARSE_SUFFIX) &&
                                    str_eq(strrchr(file->fts_name, '.'), SPARSE_SUFFIX);
-        if (may_be_packed && unpack_file(file, token, clones, err) != STATUS_OK) {
+        if (may_be_packed && unpack_file(file, volume, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
@@ -213,13 +229,15 @@ static int unpack_files(FTS *walk, const char *token, const json_t *clones, stru
 
 int sparse__unpack_volume(const char *token, json_t *clones, struct error *err)
 {
+    const struct packed_volume volume = {token, clones, json_object()};
     FTS *walk = open_walk();
     const int status =
-        walk != NULL ? unpack_files(walk, token, clones, err) : error_errno(err, errno, "Failed to list the volume");
+        walk != NULL ? unpack_files(walk, &volume, err) : error_errno(err, errno, "Failed to list the volume");
     if (walk != NULL) {
         fts_close(walk);
     }
     close_clones(clones);
+    json_decref(volume.unpacked);
     return status;
 }
 

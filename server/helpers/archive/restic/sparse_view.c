@@ -4,10 +4,12 @@
 #include "sparse_files.h"
 
 #include "proto/core/cleanup.h"
+#include "proto/core/fnv.h"
 #include "served_mount.h"
 #include <fcntl.h>
 #include <linux/limits.h>
 #include <string.h>
+#include <sys/mount.h>
 #include <sys/param.h>
 #include <sys/resource.h>
 #include <sys/xattr.h>
@@ -15,7 +17,7 @@
 enum {
     FIRST_ID = FUSE_ROOT_ID + 1,
     CACHE_S = 3600,
-    FILES_MAX = 10000, /* each is a mount; restic reads further files with their holes */
+    NAMES_MAX = 10000, /* each is a mount; restic reads further files with their holes */
     SPARE_DESCRIPTORS = 1000,
 };
 
@@ -39,25 +41,65 @@ static int keep_descriptor(int fd)
     return fcntl(fd, F_DUPFD_CLOEXEC, SPARE_DESCRIPTORS);
 }
 
-/* A file with several names stays as it is, because its other names could not follow it. */
-void sparse_files__add(struct sparse_files *files, int fd, const struct stat *st, const char *path, struct arena *arena)
+/* Opens the file again with the owners, ACLs and capabilities that restic's idmapped mount of its volume shows. */
+static int open_idmapped(int fd, int users)
 {
-    struct sparse_file file = {.fd = -1, .shown = *st};
-    if (st->st_nlink == 1 && files->count < FILES_MAX && sparse_map__find(fd, st->st_size, &file.map) &&
+    struct mount_attr mapped = {.attr_set = MOUNT_ATTR_IDMAP, .userns_fd = (uint64_t)users};
+    AUTO(close_descriptor) const int tree = open_tree(fd, "", AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    if (tree < 0 || mount_setattr(tree, "", AT_EMPTY_PATH, &mapped, sizeof mapped) < 0) {
+        return -1;
+    }
+    AUTO(free_memory) char *path = xasprintf("/proc/self/fd/%d", tree);
+    return open(path, O_RDONLY | O_NOATIME | O_CLOEXEC);
+}
+
+/* restic links all names with one inode number, and the files of two volumes can have the same. The new number lasts
+ * from one backup to the next, and fits into a signed integer. */
+static ino_t distinct_inode(ino_t real, const char *path)
+{
+    return fnv64(fnv64(FNV64_BASIS, (const char *)&real, sizeof real), path, strlen(path)) >> 1;
+}
+
+static bool add_item(struct sparse_files *files, int fd, int users, const char *path, struct arena *arena)
+{
+    AUTO(close_descriptor) const int idmapped = users >= 0 ? open_idmapped(fd, users) : -1;
+    const int source = users >= 0 ? idmapped : fd;
+    struct sparse_file file = {.fd = -1};
+    if (source >= 0 && fstat(source, &file.shown) == 0 && sparse_map__find(source, file.shown.st_size, &file.map) &&
         sparse__is_worth_packing(&file.map)) {
-        file.fd = keep_descriptor(fd);
+        file.fd = keep_descriptor(source);
     }
     if (file.fd < 0) {
         sparse_map__free(&file.map);
-        return;
+        return false;
     }
     sparse_map__format(&file.map, files->token, &file.head);
     file.shown.st_size = (off_t)file.head.len + file.map.data_blocks * SPARSE_BLOCK_BYTES;
-    files->items = arena_grow(arena, files->items, files->count, sizeof file);
+    if (file.shown.st_nlink > 1) {
+        file.shown.st_ino = distinct_inode(file.shown.st_ino, path);
+    }
+    files->items = arena_grow(arena, files->items, files->item_count, sizeof file);
+    files->items[files->item_count++] = file;
+    return true;
+}
+
+void sparse_files__add(struct sparse_files *files, int fd, int users, const char *path, struct arena *arena)
+{
+    struct stat st;
+    if (files->count == NAMES_MAX || fstat(fd, &st) < 0) {
+        return;
+    }
+    const char *inode = arena_printf(arena, "%ju:%ju", (uintmax_t)st.st_dev, (uintmax_t)st.st_ino);
+    const size_t position = (size_t)helper__number(files->linked, inode, (int64_t)files->item_count);
+    if (position == files->item_count && !add_item(files, fd, users, path, arena)) {
+        return;
+    }
+    if (st.st_nlink > 1) {
+        json_object_set_new(files->linked, inode, json_integer((json_int_t)position));
+    }
     files->covers = arena_grow(arena, files->covers, files->count, sizeof *files->covers);
-    files->covers[files->count] =
-        (struct restic_cover){arena_printf(arena, SPARSE_DIRECTORY "/%zu", files->count), path, st->st_ino};
-    files->items[files->count++] = file;
+    files->covers[files->count++] =
+        (struct restic_cover){arena_printf(arena, SPARSE_DIRECTORY "/%zu", position), path, st.st_ino};
 }
 
 /* ---- metadata ---- */
@@ -75,7 +117,7 @@ static const struct sparse_file *file_of(fuse_req_t request, fuse_ino_t id)
 static void on_lookup(fuse_req_t request, fuse_ino_t parent, const char *name)
 {
     int64_t number = 0;
-    if (parse_i64(name, 0, (int64_t)files_of(request)->count - 1, &number) < 0) {
+    if (parse_i64(name, 0, (int64_t)files_of(request)->item_count - 1, &number) < 0) {
         fuse_reply_err(request, ENOENT);
         return;
     }
