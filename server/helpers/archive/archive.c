@@ -13,6 +13,7 @@
 
 enum {
     METADATA_ENTRIES_MAX = 4 << 20, /* entries looked at before metadata.yaml must have come */
+    DESCRIPTORS_MAX = 4096, /* more than one for each directory of the longest path */
     ARCHIVE_BLOCK_BYTES = 64 << 10,
     SEARCH_RATIO_MAX = 100, /* content searched for metadata.yaml, per byte of the file; real systems compress by less than 10 */
 };
@@ -157,6 +158,27 @@ static bool is_only_mount_point(const struct statvfs *fs)
            lstat("/rootfs", &root) == 0 && top.st_dev != root.st_dev;
 }
 
+/* XFS preallocates blocks behind a file that is being written, up to almost all free space, and takes them back when the
+ * file is closed or the space is needed. */
+static int64_t count_preallocated(void)
+{
+    struct stat top, file;
+    int64_t bytes = 0;
+    if (stat("/", &top) < 0)
+        return 0;
+    for (int fd = 0; fd < DESCRIPTORS_MAX; fd++) {
+        if (fstat(fd, &file) == 0 && S_ISREG(file.st_mode) && file.st_dev == top.st_dev && file.st_blocks * S_BLKSIZE > file.st_size)
+            bytes += file.st_blocks * S_BLKSIZE - file.st_size;
+    }
+    return bytes;
+}
+
+static bool lacks_space(const struct statvfs *fs)
+{
+    const int64_t missing = FREE_BYTES_MIN - (int64_t)fs->f_bavail * (int64_t)fs->f_frsize;
+    return missing > 0 && !is_only_mount_point(fs) && missing > count_preallocated();
+}
+
 int helper__check_space(int64_t *unchecked, int64_t more, struct error *err)
 {
     struct statvfs fs;
@@ -164,7 +186,7 @@ int helper__check_space(int64_t *unchecked, int64_t more, struct error *err)
     if (*unchecked < FREE_CHECK_BYTES)
         return STATUS_OK;
     *unchecked = 0;
-    if (statvfs("/", &fs) == 0 && (int64_t)fs.f_bavail * (int64_t)fs.f_frsize < FREE_BYTES_MIN && !is_only_mount_point(&fs))
+    if (statvfs("/", &fs) == 0 && lacks_space(&fs))
         return error_set(err, STATUS_RESOURCE_EXHAUSTED, "No space left for the instance's files");
     helper__start_writeback(open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
     return STATUS_OK;
