@@ -150,8 +150,10 @@ static int collect_rows(struct covey_client *client, const json_t *instances, js
         const json_t *instance = json_array_get(instances, i);
         const size_t before = json_array_size(rows);
         struct error why = ERROR_INIT;
-        /* The instances of an offline member are listed without their configuration. */
-        const bool may_have = replicas_wanted(instance) > 0 || str_eq(json_text(instance, "status"), "Error");
+        /* The instances of an offline member are listed without their configuration. Replicas outlast their key by a
+         * moment, which matters to a user who waits for their deletion. */
+        const bool may_have = json_array_size(instances) == 1 || replicas_wanted(instance) > 0 ||
+                              str_eq(json_text(instance, "status"), "Error");
         const int status = may_have ? add_replicas(client, instance, rows, &why) : STATUS_NOT_FOUND;
         if (status == STATUS_NOT_FOUND) { /* it wants none, or was deleted meanwhile */
             continue;
