@@ -210,6 +210,23 @@ static void add_data_bytes(const json_t *record, const json_t *last, json_t *ind
     json_object_set_new(index, "data_bytes", json_integer(bytes));
 }
 
+/* The record has the sums for files. Of a disk, only the data by which it has shrunk since is known to be its own. */
+static void add_snapshot_bytes(const json_t *record, json_t *index)
+{
+    const json_t *volumes = json_object_get(record, "volumes");
+    json_int_t whole = number_in(record, "snapshot_bytes"), own = number_in(record, "snapshot_own_bytes");
+    for (size_t i = 0; i + 1 < json_array_size(volumes); i++) {
+        const json_int_t used = number_in(json_array_get(volumes, i), "disk_used_bytes");
+        const json_int_t next = number_in(json_array_get(volumes, i + 1), "disk_used_bytes");
+        if (used < number_in(json_array_get(volumes, i), "disk_bytes")) { /* or else its use was not known */
+            whole += used;
+            own += used > next ? used - next : 0;
+        }
+    }
+    json_object_set_new(index, "snapshot_bytes", json_integer(whole));
+    json_object_set_new(index, "snapshot_own_bytes", json_integer(own));
+}
+
 json_t *restic_upload_index(const char *id)
 {
     struct restic_upload upload;
@@ -228,6 +245,7 @@ json_t *restic_upload_index(const char *id)
     json_object_set_new(index, "layout", describe_layout(volumes));
     json_object_set_new(index, "disk_bytes", json_integer(is_machine ? number_in(last, "disk_bytes") : 0));
     add_data_bytes(upload.record, last, index);
+    add_snapshot_bytes(upload.record, index);
     restic_upload_close(&upload);
     return index;
 }

@@ -56,6 +56,8 @@ static int write_record(const struct restic_saving *saving, json_t *index, const
                   json_object_get(saved, "bytes"), "added_bytes", json_object_get(saved, "added_bytes"), "config",
                   saving->config, "volumes", describe_volumes(saving->volumes), "index", index);
     json_object_set(record, "disks", json_object_get(saved, "disks")); /* unless that is absent */
+    json_object_set(record, "snapshot_bytes", json_object_get(saved, "snapshot_bytes"));
+    json_object_set(record, "snapshot_own_bytes", json_object_get(saved, "snapshot_own_bytes"));
     json_object_set(record, "sparse", json_object_get(saved, "sparse"));
     json_object_set_new(record, "format", json_integer(restic_record_format(record)));
     FILE *out = fdopen(file, "w");

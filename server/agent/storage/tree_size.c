@@ -14,7 +14,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { BATCH_BYTES = 4096, LARGE_BYTES = 1 << 20, DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOATIME };
+enum { BATCH_BYTES = 4096, DIRECTORY_FLAGS = O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOATIME };
 
 struct level {
     char *name; /* the whole path for the first level */
@@ -32,7 +32,9 @@ struct tree_size {
     int fd; /* of the last level, during a step */
     int64_t bytes;
     bool begun, failed;
-    bool counts_data; /* instead of the blocks of large files */
+    int64_t (*count)(void *ud, const struct tree_file *file); /* optional, instead of all blocks */
+    void *ud;
+    struct buf relative; /* with `count`: the path of the last level */
 };
 
 struct tree_size *tree_size__create(const char *path)
@@ -58,6 +60,7 @@ void tree_size__destroy(struct tree_size *tree)
         shorten(tree, 0);
         free(tree->levels);
         free(tree->path);
+        buf_free(&tree->relative);
         free(tree);
     }
 }
@@ -107,7 +110,7 @@ static void enter(struct tree_size *tree, const char *name)
         tree->levels = xrealloc(tree->levels, tree->capacity * sizeof *tree->levels);
     }
     tree->levels[tree->depth++] = (struct level){.name = xstrdup(name), .inode = info.st_ino};
-    tree->bytes += info.st_blocks * S_BLKSIZE;
+    tree->bytes += tree->count == NULL ? info.st_blocks * S_BLKSIZE : 0;
 }
 
 /* Returns false if the name leads to another directory than before. */
@@ -145,34 +148,29 @@ static void leave(struct tree_size *tree)
     }
 }
 
-static int64_t count_data(int directory, const char *name)
-{
-    const int fd = openat(directory, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_NOATIME | O_CLOEXEC);
-    int64_t bytes = 0;
-    if (fd < 0) {
-        return 0;
-    }
-    for (off_t data = 0, hole = 0;
-         (data = lseek(fd, hole, SEEK_DATA)) >= 0 && (hole = lseek(fd, data, SEEK_HOLE)) > data;) {
-        bytes += hole - data;
-    }
-    close(fd);
-    return bytes;
-}
-
 static void add_entry(struct tree_size *tree, struct level *level, const struct dirent64 *entry)
 {
     struct statx info = {.stx_mode = S_IFDIR};
     if (entry->d_type != DT_DIR &&
         statx(tree->fd, entry->d_name, AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT | AT_STATX_DONT_SYNC,
-              STATX_TYPE | STATX_NLINK | STATX_BLOCKS | STATX_SIZE, &info) != 0) {
+              STATX_TYPE | STATX_NLINK | STATX_BLOCKS | STATX_SIZE | STATX_MTIME, &info) != 0) {
         tree->failed = tree->failed || errno != ENOENT;
     } else if (S_ISDIR(info.stx_mode)) {
         buf_add(&level->children, entry->d_name, strlen(entry->d_name) + 1);
     } else if ((info.stx_attributes & STATX_ATTR_MOUNT_ROOT) == 0) {
-        const bool is_mapped = tree->counts_data && S_ISREG(info.stx_mode) && info.stx_size >= LARGE_BYTES;
-        const int64_t bytes = is_mapped ? count_data(tree->fd, entry->d_name) : (int64_t)info.stx_blocks * S_BLKSIZE;
-        tree->bytes += bytes / (info.stx_nlink > 1 ? info.stx_nlink : 1);
+        const struct tree_file file = {tree->fd, tree->relative.data, entry->d_name, &info};
+        tree->bytes += tree->count != NULL
+                           ? tree->count(tree->ud, &file)
+                           : (int64_t)info.stx_blocks * S_BLKSIZE / (info.stx_nlink > 1 ? info.stx_nlink : 1);
+    }
+}
+
+static void note_path(struct tree_size *tree)
+{
+    tree->relative.len = 0;
+    buf_puts(&tree->relative, ".");
+    for (size_t i = 1; i < tree->depth; i++) {
+        buf_printf(&tree->relative, "/%s", tree->levels[i].name);
     }
 }
 
@@ -185,6 +183,9 @@ static void read_batch(struct tree_size *tree, struct level *level)
     level->is_read = length <= 0;
     if (length < 0 && errno != ENOENT) {
         tree->failed = true;
+    }
+    if (length > 0 && tree->count != NULL) {
+        note_path(tree);
     }
     for (ssize_t at = 0; at < length;) {
         const struct dirent64 *entry = (const struct dirent64 *)(void *)(batch + at);
@@ -232,11 +233,12 @@ bool tree_size__step(struct tree_size *tree, int64_t ms, int64_t *bytes)
     return is_done(tree);
 }
 
-int64_t tree_size__data_bytes(const char *path, int64_t ms)
+int64_t tree_size__sum(const char *path, int64_t ms, int64_t (*count)(void *ud, const struct tree_file *file), void *ud)
 {
     struct tree_size *tree = tree_size__create(path);
     int64_t unused = 0;
-    tree->counts_data = true;
+    tree->count = count;
+    tree->ud = ud;
     (void)tree_size__step(tree, ms, &unused); /* a part of the sum will do */
     const int64_t bytes = tree->bytes;
     tree_size__destroy(tree);

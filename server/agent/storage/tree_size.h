@@ -15,8 +15,15 @@ void tree_size__destroy(struct tree_size *tree); /* takes NULL */
  * tree could not be read. A file with several links is shared out among them. */
 bool tree_size__step(struct tree_size *tree, int64_t ms, int64_t *bytes);
 
-/* Adds up for about `ms` what a copy of the files writes: no holes or preallocated blocks, but compressed and shared
- * data in full. Returns the sum so far. */
-int64_t tree_size__data_bytes(const char *path, int64_t ms);
+struct statx;
+struct tree_file {
+    int directory;
+    const char *path; /* of that directory, below the top; "." for the top */
+    const char *name;
+    const struct statx *info; /* has the type, the links, the blocks, the size and the modification time */
+};
+/* Adds up for about `ms` what `count` returns for each entry that is no directory. Returns the sum so far. */
+int64_t tree_size__sum(const char *path, int64_t ms, int64_t (*count)(void *ud, const struct tree_file *file),
+                       void *ud);
 
 #endif

@@ -289,7 +289,7 @@ static int get_free_space(struct rpc_call *call, const Covey__Internal__V1__Free
     }
     struct pool pool;
     const int status = pool__open(ud, request->pool, &pool, err);
-    (*response)->grows = status == STATUS_OK && removal__frees_space(&pool);
+    (*response)->grows = status == STATUS_OK && (removal__frees_space(&pool) || copy_space__has_streams(&pool));
     (*response)->compresses = status == STATUS_OK && copy_space__compresses(&pool);
     pool__close(&pool);
     return status;
@@ -299,15 +299,22 @@ static int measure_copy(struct rpc_call *call, const Covey__Internal__V1__CopySi
                         Covey__Internal__V1__CopySize **response, struct error *err, void *ud)
 {
     AUTO(pool__close) struct pool pool = {0};
-    if (request->pool == NULL || !host__name_ok(request->id)) {
-        return error_invalid(err, "id", "The storage pool and the volume's ID are required");
+    char **ids = (char **)arena_alloc(rpc_arena(call), (request->n_snapshots + 1) * sizeof(char *));
+    bool is_valid = request->pool != NULL;
+    for (size_t i = 0; i <= request->n_snapshots; i++) {
+        ids[i] = i < request->n_snapshots ? request->snapshots[i] : request->id;
+        is_valid = is_valid && host__name_ok(ids[i]);
+    }
+    if (!is_valid) {
+        return error_invalid(err, "id", "The storage pool and the IDs of the volumes are required");
     }
     if (pool__open(ud, request->pool, &pool, err) != STATUS_OK) {
         return (int)err->code;
     }
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__copy_size__init(*response);
-    (*response)->bytes = copy_space__measure(&pool, request->id, MIN(request->wait_ms, WAIT_MS_MAX));
+    (*response)->bytes = copy_space__measure(&pool, ids, request->n_snapshots + 1, (enum copy_sharing)request->sharing,
+                                             MIN(request->wait_ms, WAIT_MS_MAX));
     return STATUS_OK;
 }
 

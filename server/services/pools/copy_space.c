@@ -7,6 +7,8 @@
 #include "rules.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/model/keys/key_table.h"
+#include "server/model/storage/copy_sharing.h"
 #include "server/model/storage/pool_fill.h"
 #include "server/model/storage/xfs_pools.h"
 #include <stdckdint.h>
@@ -23,14 +25,45 @@ struct inquiry {
     size_t asked;
 };
 
-/* A copy within a pool is a clone, except on a plain `dir` pool. A stream of btrfs keeps what files share. */
-static bool keeps_sharing(const struct inquiry *in, const struct copied_data *data,
-                          const Covey__Internal__V1__PoolSpec *from, const Covey__Internal__V1__PoolSpec *to)
+static bool clones(const Covey__Internal__V1__PoolSpec *pool)
 {
-    if (data->member == in->member && data->from_pool == data->to_pool) {
-        return !str_eq(from->driver, "dir") || pool_is_xfs(from);
+    for (size_t i = 0; i < pool->n_config; i++) {
+        if (str_eq(pool->config[i]->key, "lvm.use_thinpool")) {
+            return key_bool(&pool_keys, "lvm.use_thinpool", pool->config[i]->value);
+        }
     }
-    return !data->is_disk && str_eq(from->driver, "btrfs") && str_eq(to->driver, "btrfs");
+    return !str_eq(pool->driver, "dir") || pool_is_xfs(pool);
+}
+
+/* Follows transfer/from_member.c and transfer/passes.c. Where the way of a copy varies, this is the cheapest. */
+static enum copy_sharing find_sharing(const struct inquiry *in, const struct copied_data *data,
+                                      const Covey__Internal__V1__PoolSpec *from,
+                                      const Covey__Internal__V1__PoolSpec *to)
+{
+    if (data->is_disk) {
+        return clones(to) ? SHARING_CHAIN : SHARING_NONE;
+    }
+    if (str_eq(from->driver, "btrfs") && str_eq(to->driver, "btrfs")) {
+        return SHARING_EXTENTS;
+    }
+    return pool_is_xfs(to) && data->member != in->member ? SHARING_SNAPSHOTS : SHARING_NONE;
+}
+
+static int read_snapshots(struct sql *sql, const struct copied_data *data,
+                          Covey__Internal__V1__CopySizeRequest *request, struct arena *arena, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT volume, creation_date, id FROM instances_snapshots"
+                                     " WHERE instance_id = ?1 AND operation = '' UNION ALL"
+                                     " SELECT volume, creation_date, id FROM storage_volumes_snapshots"
+                                     " WHERE storage_volume_id = ?2 AND operation = '' ORDER BY 2, 3",
+                                     "ii", data->instance, data->volume);
+    while (sql_next(row)) {
+        request->snapshots =
+            (char **)arena_grow(arena, (void *)request->snapshots, request->n_snapshots, sizeof(char *));
+        request->snapshots[request->n_snapshots++] = arena_strdup(arena, sql_text(row, 0));
+    }
+    return sql_done(row, err);
 }
 
 static int read_questions(struct sql *sql, void *ud, struct error *err)
@@ -44,10 +77,15 @@ static int read_questions(struct sql *sql, void *ud, struct error *err)
             pool_spec_of(sql, data->to_pool, in->member, &to, in->arena, err) != STATUS_OK) {
             return (int)err->code;
         }
+        const bool is_clone = data->member == in->member && data->from_pool == data->to_pool && clones(to);
         if (str_empty(data->id) || pool_driver_remote(request.pool->driver) || pool_driver_remote(to->driver) ||
-            keeps_sharing(in, data, request.pool, to) || !attach_member_ready(data->member)) {
+            is_clone || !attach_member_ready(data->member)) {
             continue;
         }
+        if (read_snapshots(sql, data, &request, in->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        request.sharing = find_sharing(in, data, request.pool, to);
         request.id = (char *)data->id;
         request.wait_ms = MEASURE_MS;
         in->needs[in->asked].pool = to->name;
@@ -93,6 +131,13 @@ static int read_pool(struct sql *sql, void *ud, struct error *err)
     return pool_spec_of(sql, id, in->member, &in->request.pool, in->arena, err);
 }
 
+bool copy_space_pool_clones(const char *pool, uint64_t member, struct arena *arena)
+{
+    struct pool_inquiry in = {pool, member, arena, COVEY__INTERNAL__V1__FREE_SPACE_REQUEST__INIT};
+    return str_empty(pool) || daemon_read(the_daemon, DB_LOCAL, read_pool, &in, NULL, ERROR_IGNORED) != STATUS_OK ||
+           clones(in.request.pool);
+}
+
 static bool is_too_small(const char *pool, int64_t bytes, uint64_t member, struct arena *arena)
 {
     struct pool_inquiry in = {pool, member, arena, COVEY__INTERNAL__V1__FREE_SPACE_REQUEST__INIT};
@@ -129,10 +174,10 @@ int copy_space_check_needs(const struct pool_need *needs, size_t count, uint64_t
         const int64_t bytes = add_up(needs, count, i);
         if (bytes > 0 && !str_empty(needs[i].pool) && is_too_small(needs[i].pool, bytes, member, arena)) {
             error_because(err, CAUSE_NO_SPACE, STATUS_FAILED_PRECONDITION,
-                          "Storage pool \"%s\" has too little free space: the data needs at least %s there, counting "
-                          "each reflink copy of a file in full",
+                          "Storage pool \"%s\" has too little free space: the data needs at least %s there, "
+                          "including the snapshots and reflink copies that it cannot share",
                           needs[i].pool, pool_fill_size_text(bytes, arena));
-            return error_hint(err, "free space there, or choose another pool or member");
+            return error_hint(err, "free space there, choose another pool or member, or delete snapshots");
         }
     }
     return STATUS_OK;

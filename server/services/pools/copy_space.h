@@ -10,6 +10,7 @@ struct copied_data {
     const char *id;  /* of a root, a custom volume or a snapshot on disk */
     bool is_disk;
     int64_t from_pool, to_pool;
+    int64_t instance, volume; /* the row whose snapshots are copied too, or 0 */
 };
 
 struct pool_need {
@@ -22,5 +23,8 @@ int copy_space_check(const struct copied_data *data, size_t count, uint64_t memb
                      struct error *err);
 int copy_space_check_needs(const struct pool_need *needs, size_t count, uint64_t member, struct arena *arena,
                            struct error *err);
+
+/* Whether the snapshots that a restore creates in this pool share their data. True if that is not known. */
+bool copy_space_pool_clones(const char *pool, uint64_t member, struct arena *arena);
 
 #endif

@@ -188,8 +188,10 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
     if (find_place(sql, in, err) != STATUS_OK || admit_copy(sql, in, source, was, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->data = (struct copied_data){source->member, snapshot != NULL ? snapshot->volume : source->volume, source->block,
-                                    source->pool_id, in->task.pool};
+    in->data =
+        (struct copied_data){source->member, snapshot != NULL ? snapshot->volume : source->volume,
+                             source->block,  source->pool_id,
+                             in->task.pool,  .volume = snapshot == NULL && !in->task.volume_only ? source->id : 0};
     return volume_task_guard(sql, &in->task, source, NULL, in->arena, err);
 }
 

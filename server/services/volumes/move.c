@@ -281,7 +281,8 @@ static int plan_request(struct sql *sql, void *ud, struct error *err)
                       : volume->remote              ? in->asked
                                                     : volume->member;
     in->task.name = request->name;
-    in->data = (struct copied_data){volume->member, volume->volume, volume->block, volume->pool_id, pool.id};
+    in->data = (struct copied_data){volume->member,  volume->volume, volume->block,
+                                    volume->pool_id, pool.id,        .volume = volume->id};
     if ((!str_empty(request->to_project) &&
          project_using(sql, request->to_project, "features.storage.volumes", &in->task.project, err) != STATUS_OK) ||
         check_users(sql, users, count, volume, &in->task, in->arena, err) != STATUS_OK) {

@@ -197,7 +197,8 @@ def check_sparse_files(kind: str) -> None:
     assert pull(member, key, "/sparse/plain") == (files / "plain").read_bytes()
     plan = member.rest.post("/1.0/backup-targets/off/recover", {"key": key, "name": "r", "dry_run": True},
                             wait=False)["plan"]
-    assert 10 * MIB < int(plan["objects"][0]["data_bytes"]) < 12 * MIB, plan
+    copies = 2 if kind == "dir" else 1  # with the snapshot
+    assert 10 * MIB < int(plan["objects"][0]["data_bytes"]) / copies < 12 * MIB, plan
     check_manual_recovery(files / "lastlog")
 
     restore(member, key, "copy", pool="p")

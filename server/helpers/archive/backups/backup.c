@@ -119,16 +119,14 @@ static int write_volume(const json_t *in, const json_t *volume, int stream, stru
     return place.machine ? write_disk(path, place.prefix, stream, result, err) : STATUS_OK;
 }
 
-/* Only backups in targets are rehearsed, and only they have "dependencies". The snapshots come before the volume. */
+/* Only backups in targets are rehearsed, and only they have "dependencies". */
 static int add_size(const json_t *in, struct error *err)
 {
     json_t *index = json_object_get(in, "index");
-    const json_t *volumes = json_object_get(in, "volumes");
     if (json_object_get(index, "dependencies") == NULL) {
         return STATUS_OK;
     }
-    return helper__measure_volume(helper__text(json_array_get(volumes, json_array_size(volumes) - 1), "volume"),
-                                  helper__number(in, "size", 0), index, err);
+    return helper__measure_volumes(json_object_get(in, "volumes"), helper__number(in, "size", 0), index, err);
 }
 
 static int write_all(const json_t *in, int stream, struct confined_result *result, struct error *err)

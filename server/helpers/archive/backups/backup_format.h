@@ -10,8 +10,10 @@
 #define BACKUP_INDEX "backup/index.yaml"
 #define BACKUP_CONFIG_DIGEST "config_sha256" /* key of the index: the digest of backup.yaml as covey wrote it */
 #define BACKUP_DATA_BYTES "data_bytes" /* key of the index: about the space that a restore needs, without snapshots */
-#define BACKUP_STREAM ".bin"           /* suffix of a volume that the pool's driver has packed */
-#define BACKUP_DISK ".img"             /* suffix of a block volume, which is one file */
+#define BACKUP_SNAPSHOT_BYTES "snapshot_bytes"         /* the same for all snapshots, */
+#define BACKUP_SNAPSHOT_OWN_BYTES "snapshot_own_bytes" /* and the part that they certainly cannot share */
+#define BACKUP_STREAM ".bin"                           /* suffix of a volume that the pool's driver has packed */
+#define BACKUP_DISK ".img"                             /* suffix of a block volume, which is one file */
 
 struct backup_place {
     const char *prefix; /* the directory in the archive, without a trailing slash */
@@ -40,7 +42,7 @@ int helper__pack_folder(struct archive *out, const char *folder, bool refuses_ac
 /* Writes a volume to the stream as a part of a backup. `size`: see id_ranges.h. */
 int helper__pack_place(const char *volume, int64_t size, const struct backup_place *place, int stream,
                        struct confined_result *result, struct error *err);
-/* Sets BACKUP_DATA_BYTES in the index. `size`: see id_ranges.h. */
-int helper__measure_volume(const char *path, int64_t size, json_t *index, struct error *err);
+/* Sets the three sizes in the index. The snapshots come before the volume. `size`: see id_ranges.h. */
+int helper__measure_volumes(const json_t *volumes, int64_t size, json_t *index, struct error *err);
 
 #endif

@@ -276,9 +276,12 @@ static int complete_index(const struct scan *scan, struct error *err)
     }
     prune_config(config);
     json_object_set_new(scan->index, "disk_bytes", json_integer(scan->disk_bytes));
-    int64_t data_bytes = 0;
-    if (parse_i64(helper__text(scan->index, BACKUP_DATA_BYTES), 0, INT64_MAX >> 16, &data_bytes) == 0) {
-        json_object_set_new(scan->index, BACKUP_DATA_BYTES, json_integer(data_bytes));
+    static const char *const sizes[] = {BACKUP_DATA_BYTES, BACKUP_SNAPSHOT_BYTES, BACKUP_SNAPSHOT_OWN_BYTES};
+    for (size_t i = 0; i < countof(sizes); i++) {
+        int64_t bytes = 0;
+        if (parse_i64(helper__text(scan->index, sizes[i]), 0, INT64_MAX >> 16, &bytes) == 0) {
+            json_object_set_new(scan->index, sizes[i], json_integer(bytes));
+        }
     }
     json_object_set(scan->index, "header", scan->header);
     json_object_set(scan->index, "layout", needs_layout(scan) ? scan->layout : json_null());

@@ -27,7 +27,7 @@ static int add_up_blocks(void *ud, json_t *out, struct error *err)
     return STATUS_OK;
 }
 
-int helper__measure_volume(const char *path, int64_t size, json_t *index, struct error *err)
+static int measure_volume(const char *path, int64_t size, json_t *index, struct error *err)
 {
     struct confined volume;
     if (helper__open_volume(path, size, &volume, err) != STATUS_OK) {
@@ -36,4 +36,23 @@ int helper__measure_volume(const char *path, int64_t size, json_t *index, struct
     const int status = helper__query_confined(&volume, add_up_blocks, NULL, index, err);
     helper__close_volume(&volume);
     return status;
+}
+
+int helper__measure_volumes(const json_t *volumes, int64_t size, json_t *index, struct error *err)
+{
+    int64_t whole = 0, own = 0, previous = 0;
+    for (size_t i = 0; i < json_array_size(volumes); i++) {
+        if (measure_volume(helper__text(json_array_get(volumes, i), "volume"), size, index, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const int64_t bytes = helper__number(index, BACKUP_DATA_BYTES, 0);
+        whole += previous;
+        own += previous > bytes ? previous - bytes : 0;
+        previous = bytes;
+    }
+    if (whole > 0) {
+        json_object_set_new(index, BACKUP_SNAPSHOT_BYTES, json_integer(whole));
+        json_object_set_new(index, BACKUP_SNAPSHOT_OWN_BYTES, json_integer(own));
+    }
+    return STATUS_OK;
 }

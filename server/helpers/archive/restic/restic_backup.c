@@ -12,6 +12,7 @@
 #include "server/model/machines/machine_state_keys.h"
 #include "sparse_files.h"
 #include <fcntl.h>
+#include <linux/openat2.h>
 #include <string.h>
 #include <sys/statvfs.h>
 
@@ -44,8 +45,10 @@ struct saving {
     struct restic_mount *mounts; /* the volumes, and then their flags if there are any */
     json_t *flagged;             /* the prefixes of those volumes, as keys */
     bool has_surveyed;
-    size_t surveyed;    /* the volume that is being surveyed */
-    int64_t data_bytes; /* that a restore writes for the last volume */
+    size_t surveyed;                            /* the volume that is being surveyed */
+    int64_t data_bytes;                         /* that a restore writes for the last volume */
+    int64_t snapshot_bytes, snapshot_own_bytes; /* the same for the others, and the part that their successors lack */
+    int successor;                              /* the directory of the volume after the surveyed one, or -1 */
     struct sparse_files sparse;
     struct restic_parent parent;
     struct segment_plan *disks; /* NULL unless the volumes have disks that are stored in segments */
@@ -101,6 +104,35 @@ static int64_t measure_file(int fd, const struct stat *st)
     return bytes / (st->st_nlink > 1 ? (int64_t)st->st_nlink : 1);
 }
 
+/* A restore shares data only between files with the same path, and may share all that both have. */
+static int64_t measure_own_data(int successor, const char *path, const struct stat *st, int64_t bytes)
+{
+    struct stat next;
+    if (successor < 0 || !S_ISREG(st->st_mode) || st->st_nlink > 1) {
+        return 0;
+    }
+    AUTO(close_descriptor)
+    const int fd = helper__open_within(successor, path, O_PATH | O_NOFOLLOW, 0, RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS);
+    if (fd < 0 || fstat(fd, &next) < 0) {
+        return errno == ENOENT ? bytes : 0;
+    }
+    return st->st_size > next.st_size && bytes > next.st_size ? bytes - next.st_size : 0;
+}
+
+static void add_up_file(struct saving *saving, int fd, const struct stat *st, const char *path)
+{
+    const int64_t bytes = measure_file(fd, st);
+    if (saving->surveyed + 1 == json_array_size(saving->volumes)) {
+        saving->data_bytes += bytes;
+        return;
+    }
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    saving->snapshot_bytes += bytes;
+    saving->snapshot_own_bytes +=
+        measure_own_data(saving->successor, restic__unescape(&arena, path, strlen(path)), st, bytes);
+}
+
 /* A host without FUSE can show no packed file. */
 static void survey_file(void *ud, int fd, const struct stat *st, const char *path)
 {
@@ -111,9 +143,7 @@ static void survey_file(void *ud, int fd, const struct stat *st, const char *pat
     if (json_is_true(json_object_get(volume, "disk")) || json_is_true(json_object_get(volume, "machine"))) {
         return;
     }
-    if (saving->surveyed + 1 == json_array_size(saving->volumes)) {
-        saving->data_bytes += measure_file(fd, st);
-    }
+    add_up_file(saving, fd, st, path);
     if (sparse__is_candidate(st) && (saving->sparse.count > 0 || served_mount__check(ERROR_IGNORED) == STATUS_OK)) {
         const char *name = arena_printf(arena, "%s/%s", mount->target, restic__unescape(arena, path, strlen(path)));
         sparse_files__add(&saving->sparse, fd, mount->users, name, arena);
@@ -145,7 +175,11 @@ static int survey_volumes(void *ud, struct error *err)
     {
         const char *prefix = helper__text(volume, "prefix");
         bool found = false;
+        AUTO(close_descriptor)
+        const int successor =
+            open(helper__text(json_array_get(saving->volumes, i + 1), "volume"), O_PATH | O_DIRECTORY | O_CLOEXEC);
         saving->surveyed = i;
+        saving->successor = successor;
         if (restic__list_flags(helper__text(volume, "volume"), arena_printf(arena, "%s/%s", directory, prefix),
                                (struct restic_observer){survey_file, saving}, &found, err) != STATUS_OK) {
             return (int)err->code;
@@ -447,7 +481,8 @@ static json_t *describe_silent_changes(const struct saving *saving)
 /* Input: "volumes" and "size" as for `backup`, "index", "host", the tags "key" and "subject", "manifest" (the file that
  * describes the parent) and "read_all". For the last volume: its "baseline", "in_use", and "view", which is "snapshot",
  * "copy" or "in-place". Output: "snapshot", "bytes" (the size of all files), "added_bytes", "flagged",
- * "silent_changes", "data_bytes" (of the last volume's files) and, with packed files, their token as "sparse".
+ * "silent_changes", "data_bytes" (of the last volume's files), "snapshot_bytes", "snapshot_own_bytes" and,
+ * with packed files, their token as "sparse".
  *
  * With "disk_id", which names the present state of the last volume, the disks are stored in segments. Further input:
  * "disk_manifest", the "state" of each volume, and that of the previous backup as "base" (disk_changes.h). Further
@@ -477,6 +512,8 @@ int helper__restic_backup(const json_t *in, json_t *out, struct error *err)
     json_object_set(out, "snapshot", json_object_get(saving.summary, "snapshot_id"));
     json_object_set(out, "bytes", json_object_get(saving.summary, "total_bytes_processed"));
     json_object_set_new(out, "data_bytes", json_integer(saving.data_bytes));
+    json_object_set_new(out, "snapshot_bytes", json_integer(saving.snapshot_bytes));
+    json_object_set_new(out, "snapshot_own_bytes", json_integer(saving.snapshot_own_bytes));
     if (saving.sparse.count > 0) {
         json_object_set_new(out, "sparse", json_string(saving.sparse.token));
     }

@@ -33,6 +33,12 @@ enum recovery_action {
     RECOVERY_REPLACE,
 };
 
+/* The space that restored snapshots take beside their volume. The plan adds one of these to `data_bytes`. */
+struct snapshot_space {
+    int64_t own_bytes;   /* in a pool that clones */
+    int64_t whole_bytes; /* in any other */
+};
+
 struct recovery_volume {
     const char *former_pool, *former_name; /* as in the backup */
     struct stored_name wanted;             /* what the catalog was asked for; `name` is NULL if it was not */
@@ -40,10 +46,11 @@ struct recovery_volume {
     const struct stored *backup;           /* NULL if there is none */
     int64_t data_bytes;                    /* 0 if unknown */
     bool counts_holes;                     /* that size may be far too large */
-    bool of_set;                           /* it was backed up together with the instance */
-    int64_t origin_ns;                     /* see stored_origin_ns() */
-    const char *directory;                 /* the existing directory that it showed, or NULL */
-    const char *driver;                    /* see backup_needed_driver() */
+    struct snapshot_space snapshot_space;
+    bool of_set;                 /* it was backed up together with the instance */
+    int64_t origin_ns;           /* see stored_origin_ns() */
+    const char *directory;       /* the existing directory that it showed, or NULL */
+    const char *driver;          /* see backup_needed_driver() */
     struct volume_import import; /* the plan sets `place`, and leaves out the snapshots that are not restored */
 
     /* The plan. */
@@ -63,8 +70,9 @@ struct carried_profile { /* as it was at the time of the backup; only the names 
 
 struct recovery_instance {
     const struct stored *backup;
-    int64_t data_bytes;         /* 0 if unknown */
-    bool counts_holes;          /* that size may be far too large */
+    int64_t data_bytes; /* 0 if unknown */
+    bool counts_holes;  /* that size may be far too large */
+    struct snapshot_space snapshot_space;
     struct backup_instance old; /* the plan leaves out the snapshots that are not restored */
     struct spec own, expanded;  /* in the backup; `old` gets the adapted settings */
     struct carried_profile *profiles;

@@ -37,6 +37,13 @@ static int name_result(struct recovery *recovery, struct error *err)
 
 /* ---- indexes ---- */
 
+static struct snapshot_space read_snapshot_space(const struct recovery *recovery, const json_t *index)
+{
+    const json_t *sizes = recovery->request->without_snapshots ? NULL : index;
+    return (struct snapshot_space){json_integer_value(json_object_get(sizes, "snapshot_own_bytes")),
+                                   json_integer_value(json_object_get(sizes, "snapshot_bytes"))};
+}
+
 /* The catalog passes over a backup with wrong contents only after a verification, so the error advises one. */
 static int read_index(const struct recovery *recovery, const struct stored *backup, json_t **index, struct error *err)
 {
@@ -68,6 +75,7 @@ static int read_volume_backup(struct recovery *recovery, const struct stored *ba
     out->backup = backup;
     out->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
     out->counts_holes = json_is_true(json_object_get(index, "counts_holes"));
+    out->snapshot_space = read_snapshot_space(recovery, index);
     out->origin_ns = stored_origin_ns(index);
     out->driver = backup_needed_driver(index, recovery->arena);
     if (recovery->request->without_snapshots) {
@@ -112,6 +120,7 @@ static int read_instance_backup(struct recovery *recovery, struct recovery_insta
     }
     root->data_bytes = json_integer_value(json_object_get(index, "data_bytes"));
     root->counts_holes = json_is_true(json_object_get(index, "counts_holes"));
+    root->snapshot_space = read_snapshot_space(recovery, index);
     recovery->dependencies = arena_strdup(arena, json_text(index, "dependencies"));
     *dependencies = json_loads(recovery->dependencies, 0, NULL);
     json_decref(index);

@@ -587,16 +587,36 @@ static void measure_backups(struct planning *in)
     }
     if (root != NULL) {
         space_demand_add(&in->space, !str_empty(pool) ? pool : root->old.pool,
-                         root->counts_holes ? 0 : root->data_bytes, recovery->arena);
+                         root->counts_holes ? 0 : root->data_bytes + root->snapshot_space.own_bytes, recovery->arena);
     }
     for (size_t i = 0; i < recovery->volume_count && !recovery->request->keep_volumes; i++) {
         const struct recovery_volume *part = &recovery->volumes[i];
         space_demand_add(&in->space, root == NULL && !str_empty(pool) ? pool : part->former_pool,
-                         part->counts_holes ? 0 : part->data_bytes, recovery->arena);
+                         part->counts_holes ? 0 : part->data_bytes + part->snapshot_space.own_bytes, recovery->arena);
     }
     space_demand_ask(&in->space, recovery->arena);
     if (root != NULL) {
         root->creation.place.space = in->space;
+    }
+}
+
+static int64_t take_snapshot_space(const struct recovery *recovery, struct snapshot_space *space, const char *pool)
+{
+    const struct snapshot_space taken = *space;
+    *space = (struct snapshot_space){0};
+    return taken.whole_bytes == 0 || copy_space_pool_clones(pool, recovery->member, recovery->arena)
+               ? taken.own_bytes
+               : taken.whole_bytes;
+}
+
+static void count_snapshots(struct recovery *recovery)
+{
+    struct recovery_instance *root = recovery->root;
+    if (root != NULL) {
+        root->data_bytes += take_snapshot_space(recovery, &root->snapshot_space, root->old.from.pool);
+    }
+    for (struct recovery_volume *part = recovery->volumes; part < recovery->volumes + recovery->volume_count; part++) {
+        part->data_bytes += take_snapshot_space(recovery, &part->snapshot_space, part->import.place.pool);
     }
 }
 
@@ -614,7 +634,11 @@ int recovery__plan(struct recovery *recovery, struct error *err)
         return (int)err->code;
     }
     measure_backups(&in);
-    return run_trial(&in, err) == STATUS_OK ? check_volume_idle(recovery, err) : (int)err->code;
+    if (run_trial(&in, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    count_snapshots(recovery);
+    return check_volume_idle(recovery, err);
 }
 
 /* What is replaced stays until the restore is complete. */

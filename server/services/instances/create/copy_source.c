@@ -451,15 +451,21 @@ static int check_space(const struct copy_destination *in, const struct wanted_si
     struct copied_data *data = arena_alloc(creation->arena, count * sizeof *data);
     for (size_t i = 0; i < count; i++) {
         const struct new_volume *volume = i > 0 ? creation->volumes.items[i - 1] : NULL;
-        data[i] = (struct copied_data){sizes[i].member, sizes[i].id, sizes[i].is_disk,
-                                       volume != NULL ? volume->former.pool_id : creation->original.instance->pool_id,
-                                       volume != NULL ? volume->request.pool : creation->pool_id};
+        data[i] = (struct copied_data){.member = sizes[i].member, .id = sizes[i].id, .is_disk = sizes[i].is_disk};
+        if (volume == NULL) {
+            data[i].from_pool = creation->original.instance->pool_id;
+            data[i].to_pool = creation->pool_id;
+            data[i].instance = creation->original.other_count > 0 ? creation->original.instance->id : 0;
+        } else {
+            data[i].from_pool = volume->former.pool_id;
+            data[i].to_pool = volume->request.pool;
+            data[i].volume = volume->request.snapshot == 0 && !volume->request.volume_only ? volume->former.id : 0;
+        }
     }
     return copy_space_check(data, count, member, creation->arena, err);
 }
 
-/* The transaction reports a request that is not valid. The snapshots that travel with a volume do not count. A refresh
- * may need only the differences. */
+/* The transaction reports a request that is not valid. A refresh may need only the differences. */
 static int measure_copy(struct creation *creation, struct error *err)
 {
     struct copy_destination in = {.creation = creation};

@@ -112,7 +112,8 @@ static bool has_replica(const struct space_demand *demand, uint64_t member)
     return false;
 }
 
-int target_choice_check_space(struct target_choice *choice, const struct instance *before, struct error *err)
+int target_choice_check_space(struct target_choice *choice, const struct instance *before, bool with_snapshots,
+                              struct error *err)
 {
     const uint64_t member = choice->query.target != 0 ? choice->query.target : before->member;
     struct target_choice own = *choice;
@@ -126,10 +127,15 @@ int target_choice_check_space(struct target_choice *choice, const struct instanc
     struct copied_data *data = arena_alloc(choice->arena, (in.count + 1) * sizeof *data);
     const struct wanted_size root = disk_usage_of_root(before, choice->arena).size;
     size_t count = 0;
-    data[count++] =
-        (struct copied_data){before->member, root.id, root.is_disk, before->pool_id, choice->instance->pool_id};
+    data[count++] = (struct copied_data){before->member,
+                                         root.id,
+                                         root.is_disk,
+                                         before->pool_id,
+                                         choice->instance->pool_id,
+                                         .instance = with_snapshots ? before->id : 0};
     for (const struct volume *one = in.followers; member != before->member && one < in.followers + in.count; one++) {
-        data[count++] = (struct copied_data){before->member, one->volume, one->block, one->pool_id, one->pool_id};
+        data[count++] = (struct copied_data){before->member, one->volume,  one->block,
+                                             one->pool_id,   one->pool_id, .volume = one->id};
     }
     return copy_space_check(data, count, member, choice->arena, err);
 }

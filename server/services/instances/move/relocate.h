@@ -24,7 +24,8 @@ void target_choice_measure(struct target_choice *choice);
 int target_choice_consult(struct target_choice *choice, const struct rpc_call *call, struct error *err);
 /* Outside transactions, for a move that needs no placement: refuses query.target, or else the present member, if the
  * data does not fit there (copy_space.h). `before` is the instance as it is stored. */
-int target_choice_check_space(struct target_choice *choice, const struct instance *before, struct error *err);
+int target_choice_check_space(struct target_choice *choice, const struct instance *before, bool with_snapshots,
+                              struct error *err);
 /* Inside a write: chooses a member and records the decision for the operation. query.member is 0 if none is suitable.
  * With query.assumed, it records nothing and needs only a read. */
 int target_choice_decide(struct sql *sql, struct target_choice *choice, const char *operation, struct error *err);

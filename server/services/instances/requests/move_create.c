@@ -279,7 +279,7 @@ static int prepare_choice(struct rpc_call *call, struct new_move *move, struct e
         return (int)err->code;
     }
     if (!move_request_needs_placement(&move->request)) {
-        return target_choice_check_space(&move->choice, move->plan.before, err);
+        return target_choice_check_space(&move->choice, move->plan.before, !move->request.instance_only, err);
     }
     return target_choice_consult(&move->choice, call, err);
 }
