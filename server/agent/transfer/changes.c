@@ -3,6 +3,7 @@
 
 #include "proto/rpc/bytes.h"
 #include "server/agent/storage/deltas.h"
+#include "server/agent/storage/drivers/xfs_reserve.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/nfs_acls.h"
 #include "server/agent/system/helper.h"
@@ -96,6 +97,9 @@ static json_t *apply_arguments(const struct change_target *target)
                   "scope", (int)target->scope, "ids", id_ranges_json(&target->ids), "empty",
                   (int)(target->manifest < 0 && target->scope == COPY_MAPPED), "manifest", target->next, "unflushed",
                   (int)target->unflushed, "former", target->former);
+    if (arguments != NULL && xfs_reserve__is_lent(target->folder)) { /* for an update that frees space */
+        json_object_set_new(arguments, "fills_pool", json_true());
+    }
     free(segments);
     return arguments;
 }

@@ -448,7 +448,7 @@ static int repair_snapshots(const struct arriving *to, struct error *err)
     return STATUS_OK;
 }
 
-static int send_again(void *ud, struct error *err);
+static int send_again(void *ud, uint64_t member, struct error *err);
 
 static int send_to(struct sending *in, uint64_t member, bool makes_space, struct error *err)
 {
@@ -464,7 +464,8 @@ static int send_to(struct sending *in, uint64_t member, bool makes_space, struct
     }
     if (repair_snapshots(&to, err) != STATUS_OK || fetch_root(&to.transfer, err) != STATUS_OK ||
         sent_volumes_fetch(&in->volumes, to.repairs, err) != STATUS_OK) {
-        const struct cramped_update update = {to.former, &to.transfer, &in->volumes, send_again, &to};
+        const struct cramped_update update = {in->instance, to.former, &to.transfer, &in->volumes, &in->targets,
+                                              send_again,   in};
         return makes_space ? cramped_update_retry(&update, err) : (int)err->code;
     }
     crash_point("replica:fetched");
@@ -490,10 +491,9 @@ static int send_to(struct sending *in, uint64_t member, bool makes_space, struct
     return STATUS_OK;
 }
 
-static int send_again(void *ud, struct error *err)
+static int send_again(void *ud, uint64_t member, struct error *err)
 {
-    const struct arriving *failed = ud;
-    return send_to(failed->in, failed->there.member, false, err);
+    return send_to(ud, member, false, err);
 }
 
 /* ---- all members ---- */

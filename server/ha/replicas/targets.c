@@ -37,6 +37,18 @@ static void add_unfit_holders(const struct placement_query *place, const uint64_
     }
 }
 
+static void choose_substitute(const struct placement_query *place, const uint64_t *offered, size_t count,
+                              struct replica_targets *out)
+{
+    for (size_t i = 0; i < count && out->substitute == 0; i++) {
+        const struct placement_member *member = placement_member_of(place, offered[i]);
+        if (member->fit.cause == FIT_NO_CAUSE && !members_contain(out->members, out->count, member->id)) {
+            out->substitute = member->id;
+            out->substitute_name = member->name;
+        }
+    }
+}
+
 int replica_targets_choose(struct sql *sql, const struct instance *instance, const struct online_members *online,
                            struct arena *arena, struct replica_targets *out, struct error *err)
 {
@@ -65,6 +77,7 @@ int replica_targets_choose(struct sql *sql, const struct instance *instance, con
                             !members_contain(holders, replica_count, member->id);
     }
     if (out->count == out->wanted) {
+        choose_substitute(&place, offered, count, out);
         return STATUS_OK;
     }
     add_unfit_holders(&place, holders, replica_count, out, arena);

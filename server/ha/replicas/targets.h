@@ -13,7 +13,9 @@ struct replica_targets {
     const char *culprits[REPLICAS_MAX]; /* of those refusals; see struct condition */
     bool lacks_facts; /* a member that would get its first replica has not been asked about a device yet */
     uint64_t members[REPLICAS_MAX];
-    const char *names[REPLICAS_MAX];  /* of the suitable ones */
+    const char *names[REPLICAS_MAX]; /* of the suitable ones */
+    uint64_t substitute;             /* a further suitable member without any fault, or 0 */
+    const char *substitute_name;
     struct replica_shortage shortage; /* if fewer than wanted are suitable */
 };
 

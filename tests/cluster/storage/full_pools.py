@@ -1,6 +1,8 @@
 """Deleting files frees space in a full pool, although covey keeps hidden copies of them."""
 import os
 import pathlib
+import re
+import shlex
 import subprocess
 
 from harness import Cluster, Member, main, needs_covey, test, wait_until
@@ -27,16 +29,16 @@ def fill_pool(member: Member) -> None:
         subprocess.run(["sh", "-c", script], cwd=pool_of(member), check=False, capture_output=True)
 
 
-def start_with_log(kind: str, count: int) -> Cluster:
-    """The instance `db` on the first member has a file of 60 MiB, and so do its replicas."""
+def start_with_log(kind: str, count: int, mib: int = 60) -> Cluster:
+    """The instance `db` on the first member has a large file, and so do its replicas."""
     needs_covey("LXD has no replicas")
     cluster = start_cluster({})
-    create_pool(cluster, "fast", kind, "400MiB")
+    create_pool(cluster, "fast", kind, f"{340 + mib}MiB")
     if count == 1:
         cluster[1].covey("cluster", "set", cluster[3].name, "scheduler.instance=manual")
     create(cluster[1], "db", "--storage", "fast", count=0)
     cluster[1].covey("start", "db")
-    shell(cluster[1], "db", f"head -c {60 * MIB} /dev/urandom >/log; sync")
+    shell(cluster[1], "db", f"head -c {mib * MIB} /dev/urandom >/log; sync")
     cluster[1].covey("config", "set", "db", f"replica.members={count}")
     settle(cluster[1])
     wait_for_updates(cluster[1])
@@ -89,6 +91,82 @@ def only_replica_shrinks_in_full_pool() -> None:
     home.covey("replica", "update", "db")
     await_space(other)
     assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+@test(400, cost="long")
+def preallocation_does_not_refuse_update() -> None:
+    """XFS preallocates up to 256 MiB behind a file that grows, and counts that space as used."""
+    needs_covey("LXD has no replicas")
+    cluster = start_cluster({})
+    home = cluster[1]
+    create_pool(cluster, "fast", "xfs", "600MiB")
+    create(home, "db", "--storage", "fast")
+    home.covey("start", "db")
+    for mib in 100, 200:
+        shell(home, "db", f"yes | head -c {mib * MIB} >>/log; sync")
+        home.covey("replica", "update", "db")
+
+
+def leave_free(member: Member, mib: int) -> None:
+    fill_pool(member)
+    filler = pool_of(member) / "filler1M"
+    os.truncate(filler, filler.stat().st_size - mib * MIB)
+
+
+@test(400, cost="long")
+def shrinking_replica_takes_all_free_space() -> None:
+    home, other, _ = start_with_log("xfs", 1, 180)
+    leave_free(other, 90)
+    shell(home, "db", f"head -c {70 * MIB} /dev/urandom >/large")
+    fails(home, "No space left", "replica", "update", "db")  # growth must leave 128 MiB
+    shell(home, "db", "rm /log")
+    check_current(home, other)
+
+
+def exceed_reserve(kind: str) -> tuple[Cluster, str]:
+    """Returns the error of an update that would free space, but whose new data does not fit."""
+    cluster = home, other, _ = start_with_log(kind, 1, 180)
+    leave_free(other, 8)
+    shell(home, "db", f"rm /log; head -c {24 * MIB} /dev/urandom >/large")
+    return cluster, fails(home, "its new data needs space before the former replica", "replica", "update", "db")
+
+
+def check_current(home: Member, holder: Member) -> None:
+    home.covey("replica", "update", "db")
+    assert list(replicas(home, "db")) == [holder.name]
+    assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+@test(400, cost="long")
+def only_replica_leaves_full_pool() -> None:
+    (home, other, third), _ = exceed_reserve("xfs")
+    home.covey("cluster", "unset", third.name, "scheduler.instance")
+    check_current(home, third)
+    await_space(other)
+
+
+def check_advice(kind: str) -> None:
+    (home, other, _), error = exceed_reserve(kind)
+    commands = re.findall(r'"covey ([^"]*)"', error)
+    report = " ".join(home.covey("doctor", "--details", check=False).stdout.split())
+    assert len(commands) == 3 and all(command in report for command in commands), (error, report)
+    drop, show, renew = map(shlex.split, commands)
+    home.covey(*drop)
+    wait_until(lambda: other.name not in home.covey(*show).stdout, SECONDS, "the deletion of the replica")
+    home.covey(*renew)
+    wait_until(lambda: replicas(home, "db"), 3 * SECONDS, "the new replica")
+    wait_for_updates(home)
+    check_current(home, other)
+
+
+@test(400, cost="long")
+def advice_renews_only_replica_on_xfs() -> None:
+    check_advice("xfs")
+
+
+@test(500, cost="long")
+def advice_renews_only_replica_on_btrfs() -> None:
+    check_advice("btrfs")
 
 
 @test(400, cost="long")

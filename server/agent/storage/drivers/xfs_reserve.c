@@ -153,3 +153,13 @@ void xfs_reserve__recall(struct xfs_loan *loan)
     path_lock__release(&lock);
     close(loan->directory);
 }
+
+bool xfs_reserve__is_lent(const char *path)
+{
+    AUTO(close_descriptor) const int directory = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    struct path_lock lock;
+    path_lock__take(&lock, LOCK_NAME);
+    const bool lent = is_lent(directory);
+    path_lock__release(&lock);
+    return lent;
+}

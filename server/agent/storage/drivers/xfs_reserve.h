@@ -19,4 +19,7 @@ struct xfs_loan {
 bool xfs_reserve__lend(const char *pool, struct xfs_loan *loan);
 void xfs_reserve__recall(struct xfs_loan *loan);
 
+/* Whether a loan lasts in the file system of this directory. */
+bool xfs_reserve__is_lent(const char *path);
+
 #endif
