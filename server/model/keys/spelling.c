@@ -130,7 +130,8 @@ struct typed_duration {
     int64_t seconds;
 };
 
-static bool read_duration(const char *text, struct typed_duration *out)
+/* `m_means` is the unit that "m" stands for. "m" itself refuses it. */
+static bool read_duration(const char *text, const char *m_means, struct typed_duration *out)
 {
     *out = (struct typed_duration){0};
     do {
@@ -143,7 +144,7 @@ static bool read_duration(const char *text, struct typed_duration *out)
         }
         memcpy(word, name, length);
         size_t unit = 0;
-        while (unit < TIME_UNITS && !words_contain(time_units[unit].names, word)) {
+        while (unit < TIME_UNITS && !words_contain(time_units[unit].names, str_eq(word, "m") ? m_means : word)) {
             unit++;
         }
         if (unit == TIME_UNITS || out->has[unit]) {
@@ -157,10 +158,11 @@ static bool read_duration(const char *text, struct typed_duration *out)
     return true;
 }
 
+/* Only expiry keys count in months, and those are no numbers of seconds. */
 int spelling_seconds(const char *text, int64_t min, int64_t max, int64_t *seconds)
 {
     struct typed_duration duration;
-    if (!read_duration(text, &duration) || duration.seconds < min || duration.seconds > max) {
+    if (!read_duration(text, "min", &duration) || duration.seconds < min || duration.seconds > max) {
         return parse_i64(text, min, max, seconds);
     }
     *seconds = duration.seconds;
@@ -170,7 +172,7 @@ int spelling_seconds(const char *text, int64_t min, int64_t max, int64_t *second
 static const char *spell_duration(const struct config_key *key, const char *text, struct arena *arena)
 {
     struct typed_duration duration;
-    if (!read_duration(text, &duration)) {
+    if (!read_duration(text, "m", &duration)) {
         return text;
     }
     if (key->type->kind == VALUE_STRING) {

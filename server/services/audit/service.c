@@ -26,9 +26,8 @@ static int parse_time(const char *field, const char *text, const char **out, str
     if (str_empty(text)) {
         return STATUS_OK;
     }
-    const char unit = text[strlen(text) - 1]; /* here, "m" means minutes, and a number needs a unit */
-    if (isalpha((unsigned char)unit) &&
-        spelling_seconds(unit == 'm' ? arena_printf(arena, "%sin", text) : text, 0, AGE_MAX_S, &age_s) == 0) {
+    const bool has_unit = isalpha((unsigned char)text[strlen(text) - 1]) != 0;
+    if (has_unit && spelling_seconds(text, 0, AGE_MAX_S, &age_s) == 0) {
         unix_ns = time_unix_ns() - age_s * 1000000000;
     } else if (time_parse_rfc3339(text, &unix_ns) != 0 &&
                time_parse_rfc3339(arena_printf(arena, "%.40sT00:00:00Z", text), &unix_ns) != 0) {
