@@ -172,7 +172,7 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
         target = present;
     }
     if (str_empty(target) && !rpc_views_server(plan->caller)) {
-        error_invalid(err, "backup_target", "backup_target: must be named (--backup-target)");
+        error_invalid(err, "backup_target", "backup_target: must be named");
         return error_hint(err, "ask an administrator for the name, or " ONLY_FAILOVER);
     }
     const size_t count = str_empty(target) ? bucket_target_names(plan->arena, &names) : 0;
@@ -181,7 +181,7 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
         return error_hint(err, "add one with \"covey backup target add\", or " ONLY_FAILOVER);
     }
     if (count > 1) {
-        error_invalid(err, "backup_target", "backup_target: must be named (--backup-target)");
+        error_invalid(err, "backup_target", "backup_target: must be named");
         return error_hint(err, "there are %zu, such as %s and %s", count, names[0], names[1]);
     }
     target = count == 1 ? names[0] : target;

@@ -11,6 +11,7 @@
 #include "client/lib/warnings.h"
 #include "server/model/keys/spelling.h"
 
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -202,6 +203,51 @@ static int read_number(const struct cli *cli, const char *id, bool is_duration, 
                      is_duration ? "a duration such as 30s or 2min" : "a number from 1 to 2147483647", text);
 }
 
+/* The options of the request, and the IDs of their flags. */
+static const char *const option_flags[][2] = {{"no_failover", "no-failover"},
+                                              {"replicas", "protect-replicas"},
+                                              {"replica_schedule", "replica-schedule"},
+                                              {"max_loss", "max-loss"},
+                                              {"failover_after", "failover-after"},
+                                              {"no_backups", "no-backups"},
+                                              {"backup_target", "backup-target"},
+                                              {"backup_schedule", "backup-schedule"},
+                                              {"backup_keep", "backup-keep"}};
+
+static const struct flag *flag_of_field(const char *field, size_t length)
+{
+    for (size_t i = 0; i < countof(option_flags); i++) {
+        if (strlen(option_flags[i][0]) == length && strncmp(option_flags[i][0], field, length) == 0) {
+            return flag_find(option_flags[i][1]);
+        }
+    }
+    return NULL;
+}
+
+/* The server's refusal of an option names fields of the request. A quoted value and a hint stay as they are. */
+static int name_flags(struct error *err)
+{
+    if (flag_of_field(err->field, strlen(err->field)) == NULL) {
+        return (int)err->code;
+    }
+    struct buf text = {0};
+    const char *at = err->text;
+    while (*at != '\0' && *at != '"' && *at != ';') {
+        const size_t word = strspn(at, "abcdefghijklmnopqrstuvwxyz_"), length = word > 0 ? word : 1;
+        const struct flag *flag = flag_of_field(at, length);
+        if (flag != NULL) {
+            buf_printf(&text, "--%s", flag->name);
+        } else {
+            buf_add(&text, at, length);
+        }
+        at += length;
+    }
+    buf_printf(&text, "%s", at);
+    snprintf(err->text, sizeof err->text, "%s", text.data);
+    buf_free(&text);
+    return (int)err->code;
+}
+
 int run_protect(struct cli *cli, struct error *err)
 {
     int64_t replicas = 0, after_s = 0, loss_s = 0, keep = 0;
@@ -219,8 +265,10 @@ int run_protect(struct cli *cli, struct error *err)
     if (request != NULL && loss_s > 0) {
         json_object_set_new(request, "max_loss", json_integer(loss_s));
     }
-    return request != NULL ? plan_and_apply(cli, "Protection/ProtectInstances", request, err)
-                           : error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+    if (request == NULL) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "The arguments must be valid UTF-8");
+    }
+    return plan_and_apply(cli, "Protection/ProtectInstances", request, err) == STATUS_OK ? STATUS_OK : name_flags(err);
 }
 
 int run_unprotect(struct cli *cli, struct error *err)
