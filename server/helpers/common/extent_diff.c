@@ -14,6 +14,7 @@
 
 enum {
     BATCH_EXTENTS = 512,
+    SAMPLE_EXTENTS = 8,
     RANGES_FIRST = 16,
     /* Any other flag, such as those of compressed, inline and delayed data, makes the address meaningless. */
     PLAIN_FLAGS = FIEMAP_EXTENT_LAST | FIEMAP_EXTENT_SHARED | FIEMAP_EXTENT_UNWRITTEN,
@@ -23,8 +24,8 @@ enum {
 struct batch {
     struct fiemap *map;
     uint64_t end;
-    size_t next;    /* the first extent that has not been passed */
-    uint32_t flags; /* of the request */
+    size_t next;              /* the first extent that has not been passed */
+    uint32_t flags, capacity; /* of the request */
 };
 
 /* The bytes from an offset to `end`. */
@@ -63,14 +64,15 @@ static bool is_on_xfs_data_device(int fd)
     return ioctl(fd, FS_IOC_FSGETXATTR, &attributes) == 0 && (attributes.fsx_xflags & FS_XFLAG_REALTIME) == 0;
 }
 
-static bool share_addresses(const int fds[2], const struct stat st[2])
+static bool share_addresses(const int fds[2], const struct stat st[2], bool *is_xfs)
 {
     struct statfs first, second;
     if (!S_ISREG(st[0].st_mode) || !S_ISREG(st[1].st_mode) || fstatfs(fds[0], &first) < 0 ||
         fstatfs(fds[1], &second) < 0 || first.f_type != second.f_type) {
         return false;
     }
-    if (first.f_type == XFS_SUPER_MAGIC) {
+    *is_xfs = first.f_type == XFS_SUPER_MAGIC;
+    if (*is_xfs) {
         return st[0].st_dev == st[1].st_dev && is_on_xfs_data_device(fds[0]) && is_on_xfs_data_device(fds[1]);
     }
     return (uint32_t)first.f_type == BTRFS_SUPER_MAGIC && are_on_one_btrfs(fds[0], fds[1]);
@@ -87,17 +89,18 @@ static bool has_stayed(int fd, const struct stat *was)
 
 /* The flush gives blocks to data that is only in the page cache. Most files have few extents, so clearing the map
  * would take longer than reading it. */
-static struct batch batch_create(void)
+static struct batch batch_create(uint32_t capacity)
 {
-    return (struct batch){.map = xmalloc(sizeof(struct fiemap) + BATCH_EXTENTS * sizeof(struct fiemap_extent)),
-                          .flags = FIEMAP_FLAG_SYNC};
+    return (struct batch){.map = xmalloc(sizeof(struct fiemap) + capacity * sizeof(struct fiemap_extent)),
+                          .flags = FIEMAP_FLAG_SYNC,
+                          .capacity = capacity};
 }
 
 static bool batch_read(struct batch *batch, int fd, uint64_t from, uint64_t to)
 {
     struct fiemap *map = batch->map;
     *map = (struct fiemap){
-        .fm_start = from, .fm_length = to - from, .fm_flags = batch->flags, .fm_extent_count = BATCH_EXTENTS};
+        .fm_start = from, .fm_length = to - from, .fm_flags = batch->flags, .fm_extent_count = batch->capacity};
     if (ioctl(fd, FS_IOC_FIEMAP, map) < 0) {
         return false;
     }
@@ -109,15 +112,16 @@ static bool batch_read(struct batch *batch, int fd, uint64_t from, uint64_t to)
         end = map->fm_extents[i].fe_logical + map->fm_extents[i].fe_length;
     }
     batch->next = 0;
-    batch->end = map->fm_mapped_extents < BATCH_EXTENTS ? to : smaller(end, to);
+    batch->end = map->fm_mapped_extents < batch->capacity ? to : smaller(end, to);
     return batch->end > from;
 }
 
-static bool batches_are_equal(const struct batch *a, const struct batch *b)
+/* `again` may have a smaller capacity. */
+static bool batch_repeats(const struct batch *again, const struct batch *first)
 {
-    return a->map->fm_mapped_extents == b->map->fm_mapped_extents &&
-           memcmp(a->map->fm_extents, b->map->fm_extents, a->map->fm_mapped_extents * sizeof(struct fiemap_extent)) ==
-               0;
+    const size_t count = again->map->fm_mapped_extents;
+    return count == smaller(first->map->fm_mapped_extents, again->capacity) &&
+           memcmp(again->map->fm_extents, first->map->fm_extents, count * sizeof(struct fiemap_extent)) == 0;
 }
 
 /* `at` never decreases between two calls. */
@@ -184,8 +188,9 @@ static void compare_batches(struct comparison *comparison, uint64_t at, uint64_t
 }
 
 /* A balance or a defragmentation moves data without a write, and frees its blocks. The second look at `before` proves
- * that it still had its blocks when `after` was mapped. A guess needs no proof, and flushes the file only once: its
- * writers would otherwise have their pages written again for each batch. */
+ * that it still had its blocks when `after` was mapped. XFS has no balance, and xfs_fsr exchanges all blocks of a file
+ * at once, so a few extents show that. A guess needs no proof, and flushes the file only once: its writers would
+ * otherwise have their pages written again for each batch. */
 static bool compare_maps(struct comparison *comparison, uint64_t common_bytes)
 {
     for (uint64_t at = 0; at < common_bytes;) {
@@ -197,7 +202,7 @@ static bool compare_maps(struct comparison *comparison, uint64_t common_bytes)
         if (!comparison->is_exact) {
             comparison->new.flags = 0;
         }
-        if (!comparison->is_exact || batches_are_equal(&comparison->old, &comparison->old_again)) {
+        if (!comparison->is_exact || batch_repeats(&comparison->old_again, &comparison->old)) {
             compare_batches(comparison, at, comparison->new.end);
         } else {
             add_range(comparison, at, comparison->new.end);
@@ -213,9 +218,11 @@ static bool compare_maps(struct comparison *comparison, uint64_t common_bytes)
 static bool compare_files(int before, int after, uint64_t unit, bool is_exact, struct extent_diff *out)
 {
     struct stat st[2];
+    bool is_xfs = false;
     covey_assert(unit > 0);
     *out = (struct extent_diff){0};
-    if (fstat(before, &st[0]) < 0 || fstat(after, &st[1]) < 0 || !share_addresses((int[]){before, after}, st)) {
+    if (fstat(before, &st[0]) < 0 || fstat(after, &st[1]) < 0 ||
+        !share_addresses((int[]){before, after}, st, &is_xfs)) {
         return false;
     }
     struct comparison comparison = {.before = before,
@@ -223,9 +230,9 @@ static bool compare_files(int before, int after, uint64_t unit, bool is_exact, s
                                     .unit = unit,
                                     .size = (uint64_t)st[1].st_size,
                                     .is_exact = is_exact,
-                                    .old = batch_create(),
-                                    .new = batch_create(),
-                                    .old_again = batch_create(),
+                                    .old = batch_create(BATCH_EXTENTS),
+                                    .new = batch_create(BATCH_EXTENTS),
+                                    .old_again = batch_create(is_xfs ? SAMPLE_EXTENTS : BATCH_EXTENTS),
                                     .diff = out};
     const bool known = compare_maps(&comparison, smaller((uint64_t)st[0].st_size, comparison.size)) &&
                        (!is_exact || (has_stayed(before, &st[0]) && has_stayed(after, &st[1])));
@@ -250,10 +257,19 @@ bool extent_diff_guess(int before, int after, uint64_t unit, struct extent_diff 
 
 uint64_t extent_diff_address(int fd, uint64_t offset)
 {
-    struct batch batch = batch_create();
+    struct batch batch = batch_create(1);
     const uint64_t address = batch_read(&batch, fd, offset, offset + 1) ? batch_stretch_at(&batch, offset).address : 0;
     free(batch.map);
     return address;
+}
+
+uint64_t extent_diff_step(int fd, uint64_t from, uint64_t to)
+{
+    struct batch batch = batch_create(BATCH_EXTENTS);
+    batch.flags = 0;
+    const uint64_t end = batch_read(&batch, fd, from, to) ? batch.end : to;
+    free(batch.map);
+    return end;
 }
 
 bool extent_diff_touches(const struct extent_diff *diff, uint64_t offset, uint64_t length)

@@ -31,6 +31,8 @@ bool extent_diff_guess(int before, int after, uint64_t unit, struct extent_diff 
 /* The address on the disk of the byte at `offset`, or 0 for a hole or if it is unknown. Equal addresses only suggest
  * that two files are worth a comparison. */
 uint64_t extent_diff_address(int fd, uint64_t offset);
+/* The end of the next few hundred extents: an offset above `from`, and at most `to`. */
+uint64_t extent_diff_step(int fd, uint64_t from, uint64_t to);
 /* Whether a range has one of these bytes. */
 bool extent_diff_touches(const struct extent_diff *diff, uint64_t offset, uint64_t length);
 void extent_diff_free(struct extent_diff *diff);

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 enum { OPEN_DIRECTORY = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_NOATIME | O_CLOEXEC };
+enum { BRIEF_CLONE_BYTES = 2 << 20 }; /* however fragmented they are */
 
 struct cloning {
     struct confined to;
@@ -49,30 +50,54 @@ static int remove_name(struct tree_comparison *in, const struct tree_node *node,
     return changes__remove(node->parent->before, node->name, in->path) ? STATUS_OK : write_failed(in, err);
 }
 
-/* Unlike a clone of the whole file, this makes its writers wait only for one range at a time. */
-static bool clone_ranges(const struct tree_node *node, const struct extent_diff *diff, int fd)
+/* A file's writers wait while one of its ranges is cloned, which takes time for each extent. */
+static bool clone_range(int from, int to, struct differing_range range)
 {
-    if (lseek(fd, 0, SEEK_END) > node->st.st_size && ftruncate(fd, node->st.st_size) < 0) {
-        return false;
-    }
-    for (size_t i = 0; i < diff->count; i++) {
-        const struct differing_range *range = &diff->ranges[i];
-        if (ioctl(fd, FICLONERANGE,
-                  &(struct file_clone_range){node->after, range->offset, range->length, range->offset}) < 0) {
+    const uint64_t end = range.offset + range.length;
+    for (uint64_t at = range.offset, next = 0; at < end; at = next) {
+        next = end - at > BRIEF_CLONE_BYTES ? extent_diff_step(from, at, end) : end;
+        if (ioctl(to, FICLONERANGE, &(struct file_clone_range){from, at, next - at, at}) < 0) {
             return false;
         }
     }
     return true;
 }
 
-/* Each clone is atomic, but several are not. A machine that is not paused may write to its disk in between, which the
- * second comparison notices. */
-static bool update_clone(const struct tree_node *node, const struct extent_diff *diff, int fd)
+static bool clone_ranges(const struct tree_node *node, const struct extent_diff *diff, int fd)
+{
+    if (lseek(fd, 0, SEEK_END) > node->st.st_size && ftruncate(fd, node->st.st_size) < 0) {
+        return false;
+    }
+    for (size_t i = 0; i < diff->count; i++) {
+        if (!clone_range(node->after, fd, diff->ranges[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The clock had passed the file's time, so any write that began later has changed that. The flush of a comparison
+ * or a clone write-protects mapped pages. */
+static bool had_no_writer(const struct tree_node *node)
+{
+    struct stat now;
+    return unchanged_predates((struct unchanged_baseline){.taken_ns = node->compared_ns}, node->st.st_ctim) &&
+           fstat(node->after, &now) == 0 && unchanged_time_ns(now.st_ctim) == unchanged_time_ns(node->st.st_ctim);
+}
+
+static bool shares_all_blocks(const struct tree_node *node, int fd)
 {
     AUTO(extent_diff_free) struct extent_diff left = {0};
+    return extent_diff_find(fd, node->after, 1, &left) && left.count == 0;
+}
+
+/* Each clone is atomic, but several are not. A machine that is not paused may write to its disk in between. */
+static bool update_clone(const struct tree_comparison *in, const struct tree_node *node, const struct extent_diff *diff,
+                         int fd)
+{
     const bool has_cloned = clone_ranges(node, diff, fd);
-    return node->is_provisional || (has_cloned && lseek(fd, 0, SEEK_END) == lseek(node->after, 0, SEEK_END) &&
-                                    extent_diff_find(fd, node->after, 1, &left) && left.count == 0);
+    return tree_is_provisional(in, node) || (has_cloned && lseek(fd, 0, SEEK_END) == lseek(node->after, 0, SEEK_END) &&
+                                             (had_no_writer(node) || shares_all_blocks(node, fd)));
 }
 
 static int clone_regular(struct tree_comparison *in, const struct tree_node *node, const struct extent_diff *diff,
@@ -84,7 +109,11 @@ static int clone_regular(struct tree_comparison *in, const struct tree_node *nod
     if (fd < 0) {
         return write_failed(in, err);
     }
-    if ((diff == NULL || !update_clone(node, diff, fd)) &&
+    const struct extent_diff whole = {&(struct differing_range){0, (uint64_t)node->st.st_size}, 1};
+    if (diff == NULL && in->pass == TREE_FIRST_PASS && node->st.st_size > BRIEF_CLONE_BYTES) {
+        diff = &whole;
+    }
+    if ((diff == NULL || !update_clone(in, node, diff, fd)) &&
         ((diff != NULL && ftruncate(fd, 0) < 0) || ioctl(fd, FICLONE, node->after) < 0)) {
         return write_failed(in, err);
     }

@@ -166,13 +166,25 @@ static int compare_link(struct tree_comparison *in, struct tree_node *node, cons
 
 /* ---- files ---- */
 
+bool tree_is_provisional(const struct tree_comparison *in, const struct tree_node *node)
+{
+    struct stat now;
+    return in->pass == TREE_FIRST_PASS && fstat(node->after, &now) == 0 &&
+           !unchanged_is_settled(in->since, now.st_ctim);
+}
+
+/* A file that gets its first write during the exact comparison becomes provisional, and need not be cloned again. */
+static bool find_diff(const struct tree_comparison *in, const struct tree_node *node, struct extent_diff *out)
+{
+    return (!tree_is_provisional(in, node) && extent_diff_find(node->before, node->after, in->block_bytes, out)) ||
+           (tree_is_provisional(in, node) && extent_diff_guess(node->before, node->after, in->block_bytes, out));
+}
+
 static int compare_regular(struct tree_comparison *in, struct tree_node *node, struct former *former, struct error *err)
 {
     AUTO(extent_diff_free) struct extent_diff diff = {0};
-    node->is_provisional = in->pass == TREE_FIRST_PASS && !unchanged_is_settled(in->since, node->st.st_ctim);
-    if (!can_keep(in, node, former) || !open_before(node, former) ||
-        !(node->is_provisional ? extent_diff_guess : extent_diff_find)(node->before, node->after, in->block_bytes,
-                                                                       &diff)) {
+    node->compared_ns = unchanged_now_ns();
+    if (!can_keep(in, node, former) || !open_before(node, former) || !find_diff(in, node, &diff)) {
         note_links(in, node, NULL);
         return clear_name(in, node, former, err) == STATUS_OK ? in->steps->regular(in, node, NULL, err)
                                                               : (int)err->code;

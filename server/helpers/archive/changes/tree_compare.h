@@ -17,7 +17,7 @@ struct tree_node {
     struct file_metadata metadata;
     int after;           /* of a regular file or a directory; otherwise -1 */
     int before;          /* the same in the earlier tree, if it has such a file that can be kept; otherwise -1 */
-    bool is_provisional; /* a regular file that the last pass will compare again, and whose diff may be wrong */
+    int64_t compared_ns; /* of a regular file: unchanged_now_ns() before its extents were read */
 
     /* Private. */
     bool entered;    /* a directory, which `enter` has been called for */
@@ -56,6 +56,9 @@ struct tree_comparison {
     struct kept_inode *kept_inodes;
     uint64_t block_bytes;
 };
+
+/* Whether the last pass will compare this open regular file again. Its diff may then be wrong. */
+bool tree_is_provisional(const struct tree_comparison *in, const struct tree_node *node);
 
 /* Sets `top`, whose metadata the caller applies. The process's exit releases the comparison's memory. */
 int tree_compare(struct tree_comparison *in, int before, int after, struct tree_node *top, struct error *err);
