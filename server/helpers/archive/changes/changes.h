@@ -18,19 +18,20 @@ enum {
 
 /* The stream of changes. Names are relative to the directory that was entered last. The numbers never change. */
 enum change {
-    CHANGE_ENTER = 1,     /* name, whether it is a subvolume; creates the directory if necessary */
-    CHANGE_LEAVE = 2,     /* metadata, whether to make the subvolume read-only */
-    CHANGE_REMOVE = 3,    /* name; with everything below it */
-    CHANGE_OPEN = 4,      /* name, whether to create the regular file */
-    CHANGE_DATA = 5,      /* offset, bytes */
-    CHANGE_HOLE = 6,      /* offset, length */
-    CHANGE_CLOSE = 7,     /* size, metadata */
-    CHANGE_SPECIAL = 8,   /* name, device number, target of a symbolic link, metadata */
-    CHANGE_LINK = 9,      /* name, whether it is a device node, path of the file's first name */
-    CHANGE_MANIFEST = 10, /* bytes of the new manifest, which the receiver stores for the next pass */
-    CHANGE_END = 11,      /* in a mirror: metadata of the top directory */
-    CHANGE_SKIP = 12,     /* only in recorded segments: replaces a CLOSE, LEAVE or END, and sets nothing */
-    CHANGE_CLONE = 13,    /* directly after an OPEN: path and size of a file in the former copy, whose data it gets */
+    CHANGE_ENTER = 1,       /* name, whether it is a subvolume; creates the directory if necessary */
+    CHANGE_LEAVE = 2,       /* metadata, whether to make the subvolume read-only */
+    CHANGE_REMOVE = 3,      /* name; with everything below it */
+    CHANGE_OPEN = 4,        /* name, whether to create the regular file */
+    CHANGE_DATA = 5,        /* offset, bytes */
+    CHANGE_HOLE = 6,        /* offset, length */
+    CHANGE_CLOSE = 7,       /* size, metadata */
+    CHANGE_SPECIAL = 8,     /* name, device number, target of a symbolic link, metadata */
+    CHANGE_LINK = 9,        /* name, whether it is a device node, path of the file's first name */
+    CHANGE_MANIFEST = 10,   /* bytes of the new manifest, which the receiver stores for the next pass */
+    CHANGE_END = 11,        /* in a mirror: metadata of the top directory */
+    CHANGE_SKIP = 12,       /* only in recorded segments: replaces a CLOSE, LEAVE or END, and sets nothing */
+    CHANGE_CLONE = 13,      /* directly after an OPEN: path and size of a file in the former copy, whose data it gets */
+    CHANGE_COMPRESSED = 14, /* only in the difference of two snapshots: offset, bytes as a zstd frame */
 };
 
 /* ---- changes_format.c ---- */

@@ -15,6 +15,9 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
+#include <zstd.h>
+
+enum { CACHED_BYTES_MAX = 2 << 20 };
 
 struct receiver {
     struct confined to;
@@ -27,10 +30,12 @@ struct receiver {
     enum copy_scope scope;
     int64_t unchecked;    /* see helper__check_space() */
     off_t disk_bytes;     /* the former size of the current file if that is a disk, or else 0 */
+    size_t cached_bytes;  /* received since the page cache was last released */
     struct arena scratch; /* for one file */
+    ZSTD_DCtx *decompressor;
     struct confined_result *result;
     char path[HELPER_PATH_BYTES_MAX]; /* of the current file; its size limits the depth */
-    char data[PIECE_BYTES];
+    char data[PIECE_BYTES], frame[PIECE_BYTES];
 };
 
 static int write_failed(const struct receiver *receiver, struct error *err)
@@ -91,6 +96,30 @@ static int apply_clone(struct receiver *receiver, int fd, struct error *err)
     return ftruncate(fd, 0) == 0 && ioctl(fd, FICLONE, origin) == 0 ? STATUS_OK : write_failed(receiver, err);
 }
 
+static bool read_data(struct receiver *receiver, uint64_t change, size_t *size)
+{
+    if (change == CHANGE_DATA) {
+        return changes__get_bytes(receiver->in, receiver->data, sizeof receiver->data, size);
+    }
+    if (change != CHANGE_COMPRESSED ||
+        !changes__get_bytes(receiver->in, receiver->frame, sizeof receiver->frame, size)) {
+        return false;
+    }
+    *size = ZSTD_decompressDCtx(receiver->decompressor, receiver->data, sizeof receiver->data, receiver->frame, *size);
+    return !ZSTD_isError(*size);
+}
+
+/* Nothing reads the result of a difference, because the next one is applied to a clone. Its pages would only displace
+ * those of the host's instances. The advice starts to write the dirty pages, and frees those that have been written. */
+static void release_cache(struct receiver *receiver, int fd, off_t offset, size_t size)
+{
+    receiver->cached_bytes += size;
+    if (receiver->former >= 0 && receiver->cached_bytes >= CACHED_BYTES_MAX) {
+        receiver->cached_bytes = 0;
+        (void)posix_fadvise(fd, 0, offset, POSIX_FADV_DONTNEED);
+    }
+}
+
 static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struct error *err)
 {
     if (change == CHANGE_CLONE) {
@@ -98,7 +127,8 @@ static int apply_piece(struct receiver *receiver, int fd, uint64_t change, struc
     }
     const off_t offset = (off_t)changes__get_number(receiver->in);
     size_t size = 0;
-    if (change == CHANGE_DATA && changes__get_bytes(receiver->in, receiver->data, sizeof receiver->data, &size)) {
+    if (read_data(receiver, change, &size)) {
+        release_cache(receiver, fd, offset, size);
         receiver->result->bytes += (int64_t)size;
         if (offset >= 0 && offset <= receiver->disk_bytes - (off_t)size) {
             return file_update_range(fd, receiver->path, receiver->data, size, offset, &receiver->unchecked, err);
@@ -305,6 +335,10 @@ int helper__apply_changes(const json_t *in, json_t *out, struct error *err)
         return (int)err->code;
     }
     receiver.former = open(helper__text(in, "former"), O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    receiver.decompressor = ZSTD_createDCtx();
+    if (receiver.decompressor == NULL) {
+        core_oom();
+    }
     receiver.btrfs = helper__is_btrfs(receiver.to.folder);
     arena_init(&receiver.scratch);
     if ((json_is_true(json_object_get(in, "empty")) && helper__give_folder(&receiver.to, err) != STATUS_OK) ||

@@ -8,13 +8,18 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <unistd.h>
+#include <zstd.h>
+
+/* This level takes less CPU time than sending the bytes that it saves, and passes quickly over random data. */
+enum { COMPRESSION_LEVEL = -3 };
 
 struct difference {
     struct confined in;
     struct origins origins;
     FILE *out;
     struct tree_comparison comparison;
-    uint8_t piece[PIECE_BYTES];
+    ZSTD_CCtx *compressor;
+    uint8_t piece[PIECE_BYTES], frame[ZSTD_COMPRESSBOUND(PIECE_BYTES)];
 };
 
 static FILE *stream_of(const struct tree_comparison *in)
@@ -68,6 +73,16 @@ static void send_hole(FILE *out, off_t at, off_t end)
     }
 }
 
+static void send_piece(struct difference *difference, off_t at, size_t length)
+{
+    const size_t size = ZSTD_compressCCtx(difference->compressor, difference->frame, sizeof difference->frame,
+                                          difference->piece, length, COMPRESSION_LEVEL);
+    const bool is_smaller = !ZSTD_isError(size) && size < length;
+    changes__put_number(difference->out, is_smaller ? CHANGE_COMPRESSED : CHANGE_DATA);
+    changes__put_number(difference->out, (uint64_t)at);
+    changes__put_bytes(difference->out, is_smaller ? difference->frame : difference->piece, is_smaller ? size : length);
+}
+
 static int send_data(struct tree_comparison *in, int fd, off_t at, off_t end, struct error *err)
 {
     struct difference *difference = in->ud;
@@ -76,9 +91,7 @@ static int send_data(struct tree_comparison *in, int fd, off_t at, off_t end, st
         if (length <= 0) {
             return changes__read_failed(in->path, length < 0 ? errno : ESTALE, err);
         }
-        changes__put_number(difference->out, CHANGE_DATA);
-        changes__put_number(difference->out, (uint64_t)at);
-        changes__put_bytes(difference->out, difference->piece, (size_t)length);
+        send_piece(difference, at, (size_t)length);
         if (check_stream(in, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -228,6 +241,10 @@ int helper__send_difference(const json_t *in, json_t *out, struct error *err)
         (struct confined){.uid = -1, .gid = -1, .folder = open(helper__text(in, "volume"), flags), .attributes = true};
     if (difference.in.folder < 0 || (difference.origins.earlier = open(helper__text(in, "earlier"), flags)) < 0) {
         return error_errno(err, errno, "Failed to open the snapshot");
+    }
+    difference.compressor = ZSTD_createCCtx();
+    if (difference.compressor == NULL) {
+        core_oom();
     }
     difference.comparison.steps = &steps;
     difference.comparison.ud = &difference;
