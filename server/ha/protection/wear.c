@@ -8,8 +8,8 @@
 
 enum {
     MINUTES_PER_DAY = 24 * 60,
-    COMMIT_BYTES = 5 << 19, /* on each host, for the update of one line; from tests/bench/run replica-wear */
-    CHANGE_BYTES = 1 << 19, /* the same on XFS; from tests/bench/run short-loss-wear */
+    COMMIT_BYTES = 13 << 18,  /* on each host, for the update of one line; from tests/bench/run short-loss-wear */
+    CHANGE_BYTES = 144 << 10, /* the same on XFS */
 };
 #define NOTABLE_BYTES_PER_DAY (INT64_C(1) << 30)
 #define HEAVY_BYTES_PER_DAY (INT64_C(20) << 30)

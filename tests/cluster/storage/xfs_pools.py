@@ -6,6 +6,7 @@ import pathlib
 import random
 import re
 import subprocess
+import time
 
 from crashes import allow_crashes, waiting_at
 from harness import Cluster, Member, main, needs_covey, test, volumes_in, wait_until
@@ -18,7 +19,7 @@ from restic_targets import back_up, directory_config, pull
 from silent_changes import alter_image, wait_until_settled
 from spare_disks import Disk
 
-MIB = 1 << 20
+MIB, BLOCK = 1 << 20, 4096
 XFS = "dir.filesystem=xfs"
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, b"\2\0\0\0"  # an ioctl of XFS, and its argument
@@ -214,6 +215,42 @@ def xfs_snapshot_has_the_changes_between_its_passes() -> None:
     writer.mapping.close()
 
 
+def write_every_second_block(table: int) -> None:
+    for offset in range(0, os.fstat(table).st_size, 2 * BLOCK):
+        os.pwrite(table, os.urandom(BLOCK), offset)
+    os.fsync(table)
+
+
+@test(300, cost="long")
+def xfs_snapshot_is_atomic_for_a_writer_that_is_not_paused() -> None:
+    """The file has many extents, so it is cloned range by range. The host writes to the first range when that has
+    been cloned, and then to the last one."""
+    needs_covey("LXD creates no file system for a dir pool")
+    member = Cluster(1)[1]
+    allow_crashes(member).restart()
+    member.covey("storage", "create", "fast", "dir", XFS, "size=400MiB")
+    member.covey("storage", "volume", "create", "fast", "data")
+    path, size = files_in(member, "custom") / "table", 8001 * BLOCK
+    url = "/1.0/storage-pools/fast/volumes/custom/data/snapshots"
+    with path.open("w+b") as file:
+        table = file.fileno()
+        os.truncate(table, size)
+        write_every_second_block(table)
+        with waiting_at(member, "snapshot:before-pause", lambda: member.rest.post(url, {"name": "now"}, wait=False)):
+            [clone] = pool_of(member).glob("snapshots/*/rootfs/table")
+            assert clone.read_bytes() == path.read_bytes()
+            write_every_second_block(table)
+            watched = os.open(clone, os.O_RDONLY)
+            before, until = os.fstat(watched).st_ctime_ns, time.monotonic() + SECONDS
+        while os.fstat(watched).st_ctime_ns == before:
+            assert time.monotonic() < until, "the last pass has not begun"
+        os.close(watched)
+        os.pwrite(table, b"first", 0)
+        os.pwrite(table, b"last", size - 4)
+    kept = (files_in(member, "snapshots") / "table").read_bytes()
+    assert kept[5:-4] == path.read_bytes()[5:-4] and (kept.startswith(b"first") or not kept.endswith(b"last"))
+
+
 def change_table(path: pathlib.Path, dice: random.Random) -> None:
     """Keeps the modification time."""
     with path.open("r+b") as table:
@@ -311,6 +348,7 @@ def xfs_replicas_follow_renamed_files() -> None:
     with files_of(top.stat().st_uid):
         output("cp", "--reflink=always", top / "archive/table", top / "clone")
     check("true", "clone")
+    check("yes a line that compresses well | head -c 4000001 >text", "text")
     assert space_mib(cluster[2]) < space_mib(home) + 10
     assert "transfer.whole" not in pathlib.Path(cluster[2].logfile).read_text(encoding="utf-8")
 
@@ -393,7 +431,7 @@ def protect_says_what_updates_write() -> None:
     said = plan("in-xfs")
     assert "updated every minute. Each update pauses it for a moment." in said and "However small" not in said, said
     said = plan("in-btrfs")
-    assert "writes about 7.5 MiB on its 3 hosts together: about 11 GiB a day" in said, said
+    assert "writes about 9.8 MiB on its 3 hosts together: about 14 GiB a day" in said, said
     assert "However small" not in plan("in-btrfs", "--replica-schedule", "@hourly")
     said = plan("in-default", "--replica-schedule", "* * * * *")
     assert re.search(r"all its files in pool default again on 3 hosts: up to 9\d GiB a day", said), said
