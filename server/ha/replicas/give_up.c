@@ -5,6 +5,7 @@
 #include "lost_copy.h"
 #include "lost_replicas.h"
 #include "proto/core/hint.h"
+#include "proto/core/time_units.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
 #include "server/core/base/quota.h"
@@ -13,6 +14,7 @@
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/networks/addresses/targets.h"
 #include "server/services/pools/rules.h"
+#include "server/services/volumes/backup_places.h"
 #include "server/services/volumes/handlers.h"
 
 static void add_note(struct lost_objects *lost, const char *text)
@@ -22,24 +24,39 @@ static void add_note(struct lost_objects *lost, const char *text)
 
 /* ---- the checks ---- */
 
+static int load_place(struct sql *sql, const struct lost_objects *lost, const struct instance *now,
+                      struct backup_place *out, struct error *err)
+{
+    return backup_place_load(sql, now->id, lost->backup_ns / NS_PER_MS, lost->arena, out, err);
+}
+
+static const char *describe_fate(const struct lost_objects *lost, const struct replica *root, struct backup_place place)
+{
+    if (lost->backup_ns == 0 || !replica_exceeds(root, place.covered)) {
+        return "is deleted";
+    }
+    return lineage_compare(root->lineage, place.lineage) == LINEAGE_DESCENDANT
+               ? "is newer than the backup, and stays as a -lost copy"
+               : "may have data that the backup lacks, and stays as a -lost copy";
+}
+
 static int check_replicas(struct sql *sql, struct lost_objects *lost, const struct instance *now, struct error *err)
 {
     struct arena *arena = lost->arena;
     struct replica *rows = NULL;
     size_t count = 0;
-    if (replicas_load(sql, &(struct replica_filter){.instance = now->id}, arena, &rows, &count, err) != STATUS_OK) {
+    struct backup_place place = {};
+    if (replicas_load(sql, &(struct replica_filter){.instance = now->id}, arena, &rows, &count, err) != STATUS_OK ||
+        load_place(sql, lost, now, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (count > 0 && data_guard_instance(sql, now->id, LOSS_REPLICAS, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < count; i++) {
-        const bool is_newer =
-            lost->backup_ns != 0 && replica_date_ns(&rows[i]) > lost->backup_ns && !replica_is_missing(&rows[i]);
         if (rows[i].snapshot == 0) {
-            add_note(lost,
-                     arena_printf(arena, "The replica of %s on %s %s", now->name, rows[i].location,
-                                  is_newer ? "is newer than the backup, and stays as a -lost copy" : "is deleted"));
+            add_note(lost, arena_printf(arena, "The replica of %s on %s %s", now->name, rows[i].location,
+                                        describe_fate(lost, &rows[i], place)));
         }
     }
     return STATUS_OK;
@@ -170,10 +187,14 @@ static int note_loss(struct sql *sql, struct lost_objects *lost, struct error *e
 static int keep_newer_replicas(struct sql *sql, const struct lost_objects *lost, const struct instance *now,
                                struct error *err)
 {
-    struct lost_replicas newer = {.arena = lost->arena, .instance = now, .backup_ns = lost->backup_ns};
+    struct backup_place place = {};
     if (now == NULL || lost->backup_ns == 0) {
         return STATUS_OK;
     }
+    if (load_place(sql, lost, now, &place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct lost_replicas newer = {.arena = lost->arena, .instance = now, .lineage = place.covered};
     return lost_replicas_find(sql, &newer, err) == STATUS_OK ? lost_replicas_keep(sql, &newer, err) : (int)err->code;
 }
 

@@ -148,7 +148,9 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     int64_t seconds = 0;
     bool fenced = false;
     struct newest_backup backup;
+    const char *verb = NULL;
     if (find_backup(sql, object, arena, &backup, err) != STATUS_OK ||
+        newer_copies_compare_backup(sql, &backup, choice->chosen, arena, &verb, err) != STATUS_OK ||
         lost_host_fences(sql, instance, &fenced, err) != STATUS_OK ||
         lost_host_loss_s(sql, instance->member, replica_date_ns(replica), &seconds, err) != STATUS_OK ||
         replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
@@ -163,12 +165,12 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     if (newer_copies_add_replicas(sql, instance, replica, NULL, arena, &cost, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!choice->chosen->lossless && backup.created_ms * NS_PER_MS > replica_date_ns(replica)) {
+    if (verb != NULL) {
         const char *restore = "";
         if (advise_backup(sql, survey, object, start_option(instance), &restore, err) != STATUS_OK) {
             return (int)err->code;
         }
-        cost = arena_printf(arena, "%s Its backup in %s is newer. %s", cost, backup.target, restore);
+        cost = arena_printf(arena, "%s Its backup in %s %s newer. %s", cost, backup.target, verb, restore);
     }
     survey->command = arena_printf(survey->out->arena, "\"covey replica promote %s%s%s%s\"", object->name,
                                    project_option(object->project, arena),
@@ -228,7 +230,7 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
             survey->out->arena,
             "No replica of %s can start (%s); remove that cause if you can. %s Its replicas are then deleted%s.",
             object->name, choice->assessment.problems, object->advice,
-            has_backup ? ", except those that are newer than the backup" : "");
+            has_backup ? ", except those that may have more than the backup" : "");
     }
     return STATUS_OK;
 }

@@ -5,6 +5,7 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/services/transfer/route.h"
+#include "server/services/volumes/backup_places.h"
 #include "server/services/volumes/replica_exact.h"
 #include "verify.h"
 #include <string.h>
@@ -275,7 +276,8 @@ int idle_check_confirm(struct sql *sql, const struct idle_check *check, struct e
 {
     const struct replica_date *date = &check->date;
     covey_assert(check->unchanged);
-    if (check_rows(sql, check, err) != STATUS_OK) {
+    if (check_rows(sql, check, err) != STATUS_OK ||
+        backup_places_rewind(sql, check->instance->id, check->replicas[0]->lineage, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < check->replica_count; i++) {

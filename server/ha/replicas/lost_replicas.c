@@ -64,8 +64,7 @@ int lost_replicas_find(struct sql *sql, struct lost_replicas *lost, struct error
             continue;
         }
         if (lost->chosen == NULL) {
-            exceeds =
-                lost->lineage != NULL ? replica_exceeds(root, lost->lineage) : replica_date_ns(root) > lost->backup_ns;
+            exceeds = replica_exceeds(root, lost->lineage);
         } else if (exceeds_chosen(sql, lost, root, &exceeds, err) != STATUS_OK) {
             return (int)err->code;
         }

@@ -10,10 +10,9 @@
 struct lost_replicas {
     struct arena *arena;
     const struct instance *instance;
-    /* The copy from which it continues; set one of these. A backup has no lineage, so its date has to do. */
+    /* The copy from which it continues; set one of these. With neither, all replicas are kept. */
     const struct replica *chosen;
     const char *lineage;
-    int64_t backup_ns;
 
     struct replica *roots; /* lost_replicas_find() sets the rest */
     size_t count;

@@ -8,6 +8,7 @@
 #include "server/core/base/quota.h"
 #include "server/ha/replicas/rules.h"
 #include "server/model/keys/project_name.h"
+#include "server/services/volumes/backup_places.h"
 
 enum { RFC3339_SIZE = 40 };
 
@@ -65,12 +66,39 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
     "SELECT count(*) FROM " table " WHERE id = ?1 AND creation_date <= ?2 AND NOT EXISTS (SELECT 1 FROM " table        \
     " WHERE id = ?3)"
 
+/* Times decide only where lineages cannot, as between the backups of a volume. */
+static int choose_among_targets(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
+                                struct newest_backup *out, struct error *err)
+{
+    struct newest_backup *backups = NULL;
+    const char *lineage = NULL;
+    const size_t count = inventory_list_newest(name->kind, id, name->name, arena, &backups);
+    *out = (struct newest_backup){};
+    for (size_t i = 0; i < count; i++) {
+        struct backup_place place = {};
+        if (name->kind == STORED_INSTANCE &&
+            backup_place_load(sql, id, backups[i].created_ms, arena, &place, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const enum lineage_relation relation = lineage_compare(place.lineage, lineage);
+        const bool is_earlier = relation == LINEAGE_ANCESTOR || lineage_succeeds(lineage, place.lineage);
+        const bool is_later = relation == LINEAGE_DESCENDANT || lineage_succeeds(place.lineage, lineage);
+        if (is_later || (!is_earlier && backups[i].created_ms > out->created_ms)) {
+            *out = backups[i];
+            lineage = place.lineage;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* A restored object has a new ID, but the name and the creation time of its original, which no longer exists. */
 int newest_backup_find(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
                        struct newest_backup *out, struct error *err)
 {
     int64_t original = 0, is_restored = 0;
-    *out = inventory_find_newest(name->kind, id, name->name, arena);
+    if (choose_among_targets(sql, name, id, arena, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     const struct newest_backup named = out->target == NULL ? inventory_find_by_name(name, &original, arena) : *out;
     if (out->target != NULL || named.target == NULL) {
         return STATUS_OK;
@@ -91,6 +119,27 @@ const char *backup_before_option(int64_t before_ms, struct arena *arena)
     return before_ms != 0 ? arena_printf(arena, " --before %s", before) : "";
 }
 
+int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *backup,
+                                const struct replica_status *chosen, struct arena *arena, const char **verb,
+                                struct error *err)
+{
+    struct backup_place place = {};
+    *verb = NULL;
+    if (chosen->lossless || backup->target == NULL) {
+        return STATUS_OK;
+    }
+    if (backup_place_load(sql, chosen->replica->instance, backup->created_ms, arena, &place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const enum lineage_relation relation = lineage_compare(place.lineage, chosen->replica->lineage);
+    if (relation == LINEAGE_DESCENDANT) {
+        *verb = "is";
+    } else if (relation == LINEAGE_UNKNOWN && backup->created_ms * NS_PER_MS > chosen->date_ns) {
+        *verb = "may be"; /* a date proves nothing, but is worth a look */
+    }
+    return STATUS_OK;
+}
+
 /* The command keeps its meaning when the instance gets further backups, which have the replica's data. */
 int newer_copies_add_backup(struct sql *sql, const struct instance *instance, const struct replica_status *chosen,
                             struct arena *arena, const char **text, struct error *err)
@@ -98,14 +147,18 @@ int newer_copies_add_backup(struct sql *sql, const struct instance *instance, co
     const struct stored_name name = {.kind = STORED_INSTANCE, .project = instance->project, .name = instance->name};
     struct newest_backup backup = {};
     char created[TIME_TEXT_SIZE];
-    const int status = chosen->lossless ? STATUS_OK : newest_backup_find(sql, &name, instance->id, arena, &backup, err);
-    if (status != STATUS_OK || backup.target == NULL || backup.created_ms * NS_PER_MS <= chosen->date_ns) {
-        return status;
+    const char *verb = NULL;
+    if (newest_backup_find(sql, &name, instance->id, arena, &backup, err) != STATUS_OK ||
+        newer_copies_compare_backup(sql, &backup, chosen, arena, &verb, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (verb == NULL) {
+        return STATUS_OK;
     }
     *text = arena_printf(arena,
-                         "%s Its backup of %s in %s is newer than the replica on %s; \"covey backup restore %s %s "
+                         "%s Its backup of %s in %s %s newer than the replica on %s; \"covey backup restore %s %s "
                          "%.56s-backup%s%s\" restores a copy.",
-                         *text, time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target,
+                         *text, time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
                          chosen->replica->location, advice_word(backup.target, arena), instance->name, instance->name,
                          project_option(instance->project, arena), backup_before_option(backup.created_ms + 1, arena));
     return STATUS_OK;

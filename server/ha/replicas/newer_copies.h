@@ -19,6 +19,10 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
 int newer_copies_add_backup(struct sql *sql, const struct instance *instance, const struct replica_status *chosen,
                             struct arena *arena, const char **text, struct error *err);
 
+/* Sets *verb to "is" or "may be" if the instance's backup is or may be newer than `chosen`, and otherwise to NULL. */
+int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *backup,
+                                const struct replica_status *chosen, struct arena *arena, const char **verb,
+                                struct error *err);
 /* Finds the newest backup of an instance or a custom volume with the row `id`. */
 int newest_backup_find(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
                        struct newest_backup *out, struct error *err);

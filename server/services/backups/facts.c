@@ -6,6 +6,7 @@
 #include "retention.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/backups/rehearse/rehearse.h"
+#include "server/services/volumes/backup_places.h"
 #include "server/services/volumes/nfs.h"
 #include "server/services/volumes/volumes.h"
 
@@ -49,6 +50,36 @@ static int64_t count_other_volumes(const struct backup_set *set)
     return others;
 }
 
+struct placing {
+    const struct backup *row;
+    struct arena *arena;
+    int64_t replicas;
+};
+
+static int count_replicas(struct sql *sql, void *ud, struct error *err)
+{
+    struct placing *in = ud;
+    return sql_get_int(sql, &in->replicas, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1", "i",
+                       in->row->instance);
+}
+
+static int write_place(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct placing *in = ud;
+    return backup_place_take(sql, in->row, in->arena, err);
+}
+
+/* Without replicas, there is nothing to compare the backup with. */
+static int take_place(const struct backup *row, struct arena *arena, struct error *err)
+{
+    struct placing placing = {.row = row, .arena = arena};
+    if (daemon_read(the_daemon, DB_LOCAL, count_replicas, &placing, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return placing.replicas > 0 ? daemon_write(the_daemon, NULL, write_place, &placing, NULL, NULL, NULL, err)
+                                : STATUS_OK;
+}
+
 int facts_begin(const struct bucket *bucket, struct backup_set *set, struct arena *arena, struct error *err)
 {
     struct backup_part *last = &set->parts[set->count - 1];
@@ -68,7 +99,7 @@ int facts_begin(const struct bucket *bucket, struct backup_set *set, struct aren
         last->facts.other_volumes = count_other_volumes(set);
     }
     last->facts.holds_rehearsed = rehearsed.holds;
-    return STATUS_OK;
+    return last->owner.instance != NULL ? take_place(&last->row, arena, err) : STATUS_OK;
 }
 
 /* ---- silent changes ---- */

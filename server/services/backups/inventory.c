@@ -520,9 +520,11 @@ static struct newest_backup describe_newest(const struct target *target, const s
     return (struct newest_backup){arena_strdup(arena, target->name), created_ms, is_passed ? created_ms + 1 : 0};
 }
 
-struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena)
+size_t inventory_list_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena,
+                             struct newest_backup **out)
 {
-    struct newest_backup newest = {0};
+    size_t count = 0;
+    *out = NULL;
     pthread_mutex_lock(&known.lock);
     for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
         const struct entry *entry = entry_find(target, kind, id);
@@ -530,12 +532,13 @@ struct newest_backup inventory_find_newest(enum stored_kind kind, int64_t id, co
         if (time_ms == 0 && entry != NULL && str_eq(entry->earlier_name, name)) {
             time_ms = entry->earlier_ms;
         }
-        if (time_ms > newest.created_ms) {
-            newest = describe_newest(target, entry, time_ms, arena);
+        if (time_ms != 0) {
+            *out = arena_grow(arena, *out, count, sizeof **out);
+            (*out)[count++] = describe_newest(target, entry, time_ms, arena);
         }
     }
     pthread_mutex_unlock(&known.lock);
-    return newest;
+    return count;
 }
 
 struct newest_backup inventory_find_by_name(const struct stored_name *name, int64_t *id, struct arena *arena)

@@ -1,10 +1,13 @@
 """An instance continues from a replica that is not its newest copy. The newer copies stay, and reports name them."""
+import os
 import re
 import shlex
 
+from clock import Clock
 from harness import main, needs_covey, test, wait_until
 from leftovers import power_off
-from lost_hosts import NO_HEALING, add_target, advice, lose, volumes
+from lost_hosts import NO_HEALING, add_target, advice, lose, marks, start, volumes, write_late
+from lost_hosts import launch as launch_marked
 from moving import create_pool
 from older_databases import assert_snapshots, checksums, checksums_of_copy, launch, snapshot, write
 from replicated import (HEALING, SECONDS, fails, forecast, locations, problems, replicas, settle, start_cluster,
@@ -163,6 +166,55 @@ def newer_replica_survives_a_restore_without_the_host():
     assert sorted(locations(member)) == ["db", "db-lost", "db-lost2"]
     assert volumes(member)["db-data-lost"] == lab.home.name
     lab.check_kept(member, "db-lost2", new)
+
+
+def sends_nothing(member, name):
+    query = "sql", "global", "SELECT volume FROM instances_replicas ORDER BY volume"
+    before = member.admin(*query).stdout
+    member.covey("replica", "update", name)
+    return member.admin(*query).stdout == before
+
+
+@test(400, cost="long")
+def newer_copy_is_found_although_the_clock_went_back():
+    clock = Clock()
+    os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+    first, _, home = start(NO_HEALING)
+    names = "backup-last", "replica-last", "idle", "former", "partial"
+    for name in names:
+        launch_marked(home, name, count=1)
+    first.covey("snapshot", "create", "partial", "only-replicated")
+    first.covey("replica", "update", "partial")
+    first.covey("backup", "create", "off", "partial", "--no-snapshots")
+    write_late(home, "former")
+    wait_until(lambda: sends_nothing(first, "idle"), SECONDS, "an update that sends nothing")
+    first.covey("backup", "create", "off", "replica-last", "idle", "former")
+    first.admin("sql", "global", "DELETE FROM instances_backup_places"  # as for a backup of version 0.5
+                " WHERE instance_id = (SELECT id FROM instances WHERE name = 'former')")
+    assert sends_nothing(first, "idle")
+
+    clock.set(17)
+    write_late(home, "backup-last")
+    first.covey("backup", "create", "off", "backup-last")
+    write_late(home, "replica-last")
+    first.covey("replica", "update", "replica-last")
+    wait_for_updates(first)
+    lose(first, home)
+
+    def plan(name):
+        return " ".join(first.covey("replica", "promote", name, "--host-is-off", "--dry-run").stdout.split())
+    assert "in off is newer than the replica" in plan("backup-last"), plan("backup-last")
+    assert "in off may be newer than the replica" in plan("former"), plan("former")
+    assert "Its backup" not in plan("replica-last") + plan("idle")
+    assert "Its backup in off is newer" in advice(first, "backup-last back from its replica")
+    for name, fate in zip(names, ("is deleted", "is newer than", "is deleted", "may have data", "may have data")):
+        said = first.covey("backup", "restore", "off", name, "--in-place", "--host-is-off", "--yes")
+        assert re.search(f"The replica of {name} on \\S+ {fate}", said.stdout + said.stderr), said
+    kept = sorted(name for name in locations(first) if name.endswith("-lost2"))
+    assert kept == ["former-lost2", "partial-lost2", "replica-last-lost2"], kept
+    assert first.covey("file", "pull", "replica-last-lost2/mark", "-").stdout == "late\n"
+    assert marks(first, "backup-last") == ["late", "late"]
+    assert first.rest.get("/1.0/instances/partial-lost2/snapshots")
 
 
 @test(400, cost="long")
