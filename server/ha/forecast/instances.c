@@ -209,10 +209,15 @@ static int mention_salvage(struct sql *sql, const struct forecast *forecast, con
                                                    subject->result->reason, replicas.problems);
         }
     }
-    if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE && choice.flaws.count == 0) {
+    if (choice.chosen != NULL && choice.level == SALVAGE_COMPLETE &&
+        placement_member_of(&choice.assessment.place, choice.chosen->replica->member)->fit.answer != FIT_NO) {
         subject->result->reason =
             arena_printf(forecast->arena, "%s You could promote its replica on %s, which has all its volumes.",
                          subject->result->reason, choice.chosen->replica->location);
+        for (size_t i = 0; i < choice.flaws.count; i++) {
+            subject->result->reason =
+                arena_printf(forecast->arena, "%s %s.", subject->result->reason, choice.flaws.items[i]);
+        }
     }
     return STATUS_OK;
 }

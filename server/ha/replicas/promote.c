@@ -127,10 +127,12 @@ static int refuse_unusable(const struct promotion_check *in, const struct replic
     return error_hint(err, "\"covey cluster remove --force --dry-run %s\" names the other ways", instance->member_name);
 }
 
-static int note_newer_copies(struct sql *sql, struct promotion_check *in, const struct replica_status *chosen,
+/* Also names the volumes that stay behind. */
+static int note_newer_copies(struct sql *sql, struct promotion_check *in, const struct replica_choice *choice,
                              struct error *err)
 {
-    const char *text = "";
+    const struct replica_status *chosen = choice->chosen;
+    const char *text = choice->assessment.left_behind;
     if (newer_copies_add_replicas(sql, in->instance, chosen->replica, NULL, in->arena, &text, err) != STATUS_OK ||
         newer_copies_add_backup(sql, in->instance, chosen, in->arena, &text, err) != STATUS_OK) {
         return (int)err->code;
@@ -163,7 +165,7 @@ static int make_plan(struct sql *sql, struct promotion_check *in, const struct r
     const struct replica_status *chosen = choice->chosen;
     in->sharers = (struct sharers){.notes = choice->flaws};
     if (replica_choice_sharers(sql, choice, &in->sharers, in->arena, err) != STATUS_OK ||
-        note_newer_copies(sql, in, chosen, err) != STATUS_OK ||
+        note_newer_copies(sql, in, choice, err) != STATUS_OK ||
         (!chosen->lossless && lost_host_loss_s(sql, in->instance->member, replica_date_ns(chosen->replica),
                                                &in->plan.data_loss_seconds, err) != STATUS_OK)) {
         return (int)err->code;

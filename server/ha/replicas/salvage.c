@@ -67,6 +67,28 @@ static int accept_flaws(struct sql *sql, const struct instance *instance, const 
     return STATUS_OK;
 }
 
+/* Other instances may have written to such a volume, even while this one was stopped. */
+static int note_unreplicated(struct sql *sql, const struct instance *instance, struct replica_choice *choice,
+                             struct arena *arena, struct error *err)
+{
+    struct followers followers;
+    if (followers_load(sql, instance, arena, &followers, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < choice->volumes.count; i++) {
+        const struct volume *one = &choice->volumes.volumes[i];
+        if (!volumes_contain(followers.volumes, followers.count, one->id)) {
+            sentences_add(&choice->flaws,
+                          arena_printf(arena,
+                                       "Volume %s/%s is no longer replicated. The instance gets the replica's earlier "
+                                       "copy, and later writes by any instance stay behind on %s",
+                                       one->pool, one->name, instance->member_name),
+                          arena);
+        }
+    }
+    return STATUS_OK;
+}
+
 /* Replaces the choice if the replica qualifies at this level. */
 static int try_replica(struct sql *sql, const struct replica_wish *wish, const struct replica *replica,
                        enum salvage_level level, struct arena *arena, struct replica_choice *out, struct error *err)
@@ -98,7 +120,7 @@ static int try_replica(struct sql *sql, const struct replica_wish *wish, const s
                       arena);
     }
     *out = trial;
-    return STATUS_OK;
+    return note_unreplicated(sql, wish->instance, out, arena, err);
 }
 
 static int try_level(struct sql *sql, const struct replica_wish *wish, enum salvage_level level, struct arena *arena,

@@ -273,6 +273,7 @@ def failover_avoids_a_replica_without_files():
     first.covey("storage", "volume", "attach", "default", "local", "x1", "/local")
     settle(first)
     assert '"local" is not replicated' in forecast(first, home)["x1"]["reason"]
+    assert '"local" is not replicated' in first.covey("replica", "promote", "x1", "--dry-run").stdout
     shutil.rmtree(root_of(first, "x1"))
 
     def doctor_finds_it():

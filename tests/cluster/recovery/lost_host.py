@@ -132,7 +132,8 @@ def lost_host_with_an_expired_lease():
     assert re.search(rf'"busy" moved .* \d+ s before {home.name} was last heard', lost), lost
     fails(first, "reader may still be running", "replica", "promote", "db", "--force")
     fails(first, "--host-is-off", "cluster", "give-up", home.name, "reader", "--yes")
-    assert "Instance reader uses volume" in follow(first, advice(first, "db back from its replica"))
+    said = follow(first, advice(first, "db back from its replica"))
+    assert "Instance reader uses volume" in said and f"by any instance stay behind on {home.name}" in said, said
 
     write_late(first, "db")
     bring_back(first, home)
