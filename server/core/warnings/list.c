@@ -94,12 +94,7 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
 
 enum { VOLUMES_ADVISED_MAX = 4 }; /* keeps the advice readable; the warning's message names all */
 
-/* Continuations of the sentences that advise the commands for the instance. */
-struct volume_commands {
-    const char *pull, *delete;
-};
-
-/* A volume that a failover has left with a warning's instance. The pool and the name are words for a shell. */
+/* A volume that a failover has left with a warning's instance. The name is a word for a shell. */
 struct left_volume {
     const char *warning, *pool, *name, *project_option;
     bool has_files;
@@ -125,7 +120,7 @@ static int read_left_volumes(struct sql *sql, struct left_volumes *out, struct a
     while (sql_next(row)) {
         out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
         out->items[out->count++] = (struct left_volume){.warning = arena_strdup(arena, sql_text(row, 0)),
-                                                        .pool = advice_word(sql_text(row, 1), arena),
+                                                        .pool = arena_strdup(arena, sql_text(row, 1)),
                                                         .name = advice_word(sql_text(row, 2), arena),
                                                         .project_option = project_option(sql_text(row, 3), arena),
                                                         .has_files = sql_int(row, 4) != 0};
@@ -133,10 +128,10 @@ static int read_left_volumes(struct sql *sql, struct left_volumes *out, struct a
     return sql_done(row, err);
 }
 
-static struct volume_commands volume_commands_for(const struct left_volumes *left, const char *warning,
-                                                  struct arena *arena)
+/* Returns a continuation of the sentence that advises the deletion of the instance. */
+static const char *advise_deletions(const struct left_volumes *left, const char *warning, struct arena *arena)
 {
-    struct volume_commands out = {"", ""};
+    const char *text = "";
     size_t advised = 0;
     for (size_t i = 0; i < left->count; i++) {
         const struct left_volume *one = &left->items[i];
@@ -144,80 +139,120 @@ static struct volume_commands volume_commands_for(const struct left_volumes *lef
             continue;
         }
         if (advised == VOLUMES_ADVISED_MAX) {
-            out.delete = arena_printf(arena, "%s, and likewise for its other volumes", out.delete);
-            break;
+            return arena_printf(arena, "%s, and likewise for its other volumes", text);
         }
-        if (one->has_files) {
-            out.pull = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out.pull,
-                                    one->pool, one->name, one->project_option);
-        }
-        out.delete = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", out.delete,
-                                  advised == 0 ? ", and then" : " and", one->pool, one->name, one->project_option);
+        text = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", text,
+                            advised == 0 ? ", and then" : " and", advice_word(one->pool, arena), one->name,
+                            one->project_option);
         advised++;
     }
-    return out;
+    return text;
+}
+
+/* Sets *advice if the pool of a `-lost` instance, or of this volume of it, cannot supply its files. */
+static int advise_lost_pool(struct sql *sql, const char *project, const char *name, const struct left_volume *volume,
+                            struct arena *arena, const char **advice, struct error *err)
+{
+    const char *copy = volume != NULL ? arena_printf(arena, "volume %s", volume->name) : name;
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT o.name, n.name, w.entity, w.type_code FROM instances i JOIN storage_pools o"
+                  " ON CASE ?6 WHEN '' THEN o.id = i.storage_pool_id ELSE o.name = ?6 END"
+                  " JOIN nodes n ON n.id = i.node_id JOIN warnings w ON w.node_id = n.id"
+                  " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2"
+                  " AND ((w.type_code = ?3 AND w.last_seen_date > max(i.creation_date, coalesce(i.last_use_date, 0)))"
+                  " OR (w.type_code IN (?4, ?7) AND w.status <> ?5)) ORDER BY w.type_code = ?3, w.type_code = ?4",
+                  "ssiiisi", project, name, (int64_t)WARNING_DISK_LOST, (int64_t)WARNING_POOL_UNAVAILABLE,
+                  (int64_t)WARNING_RESOLVED, volume != NULL ? volume->pool : "", (int64_t)WARNING_POOL_UNWRITABLE);
+    *advice = NULL;
+    while (sql_next(row)) {
+        const struct condition pool = {.object = CONDITION_POOL, .name = sql_text(row, 0)};
+        const char *member = sql_text(row, 1);
+        if (!str_eq(condition_url(&pool, arena), sql_text(row, 2))) {
+            continue;
+        }
+        if (sql_int(row, 3) == WARNING_POOL_UNAVAILABLE) {
+            *advice = arena_printf(
+                arena, "The pool %s on %s is unavailable. If its disk comes back, copy what you need from %s.",
+                pool.name, member, copy);
+        } else if (sql_int(row, 3) == WARNING_POOL_UNWRITABLE) {
+            *advice = arena_printf(arena,
+                                   "The pool %s on %s takes no writes. Copy what you need from %s; if that fails or "
+                                   "hangs, repair the pool first.",
+                                   pool.name, member, copy);
+        } else {
+            *advice = arena_printf(arena,
+                                   "The pool %s on %s was created again after %s last started, so the data of %s "
+                                   "is probably lost. Check that with \"covey storage info %s --target %s\".",
+                                   pool.name, member, name, volume != NULL ? copy : "that copy",
+                                   advice_word(pool.name, arena), member);
+        }
+    }
+    return sql_done(row, err);
 }
 
 int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
                               const char **advice, struct error *err)
 {
-    struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT o.name, n.name, w.entity, w.type_code = ?4 FROM instances i JOIN storage_pools o ON o.id = "
-                  "i.storage_pool_id"
-                  " JOIN nodes n ON n.id = i.node_id JOIN warnings w ON w.node_id = n.id"
-                  " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2"
-                  " AND ((w.type_code = ?3 AND w.last_seen_date > max(i.creation_date, coalesce(i.last_use_date, 0)))"
-                  " OR (w.type_code = ?4 AND w.status <> ?5)) ORDER BY 4 DESC",
-                  "ssiii", project, name, (int64_t)WARNING_DISK_LOST, (int64_t)WARNING_POOL_UNAVAILABLE,
-                  (int64_t)WARNING_RESOLVED);
-    *advice = NULL;
-    while (sql_next(row)) {
-        const struct condition pool = {.object = CONDITION_POOL, .name = sql_text(row, 0)};
-        if (!str_eq(condition_url(&pool, arena), sql_text(row, 2))) {
-            continue;
-        }
-        if (sql_int(row, 3) != 0) {
-            *advice = arena_printf(
-                arena, "The pool %s on %s is unavailable. If its disk comes back, copy what you need from %s.",
-                pool.name, sql_text(row, 1), name);
-        } else {
-            *advice =
-                arena_printf(arena,
-                             "The pool %s on %s was created again after %s last started, so the data of that copy "
-                             "is probably lost. Check that with \"covey storage info %s --target %s\".",
-                             pool.name, sql_text(row, 1), name, advice_word(pool.name, arena), sql_text(row, 1));
-        }
+    return advise_lost_pool(sql, project, name, NULL, arena, advice, err);
+}
+
+struct pull_advice {
+    const char *commands; /* for the copies in pools that work, each after " or " */
+    const char *faults;   /* sentences about the others, each after a space */
+};
+
+/* `volume` is NULL for the root. */
+static int add_pull(struct sql *sql, const char *project, const char *copy, const struct left_volume *volume,
+                    struct pull_advice *out, struct arena *arena, struct error *err)
+{
+    const char *fault = NULL;
+    if (advise_lost_pool(sql, project, copy, volume, arena, &fault, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return sql_done(row, err);
+    if (fault != NULL) {
+        out->faults = arena_printf(arena, "%s %s", out->faults, fault);
+    } else if (volume == NULL) {
+        out->commands = arena_printf(arena, "%s or \"covey file pull %s/PATH .%s\"", out->commands, copy,
+                                     project_option(project, arena));
+    } else if (volume->has_files) {
+        out->commands = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out->commands,
+                                     advice_word(volume->pool, arena), volume->name, volume->project_option);
+    }
+    return STATUS_OK;
 }
 
 /* The advice after a failover whose missing writes are still in an instance on the former member. */
 static int advise_recovery(struct sql *sql, struct sql_stmt *row, struct left_volumes *left,
                            Covey__V1__Warning *warning, struct arena *arena, struct error *err)
 {
-    if (!left->is_read && read_left_volumes(sql, left, arena, err) != STATUS_OK) {
+    const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
+    struct pull_advice pull = {"", ""};
+    if ((!left->is_read && read_left_volumes(sql, left, arena, err) != STATUS_OK) ||
+        add_pull(sql, warning->project, copy, NULL, &pull, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct volume_commands volumes = volume_commands_for(left, warning->uuid, arena);
-    const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
+    for (size_t i = 0, advised = 0; i < left->count && advised < VOLUMES_ADVISED_MAX; i++) {
+        if (!str_eq(left->items[i].warning, warning->uuid)) {
+            continue;
+        }
+        if (add_pull(sql, warning->project, copy, &left->items[i], &pull, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        advised++;
+    }
     const char *opening =
         sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
-    const char *recovery = NULL;
-    if (warnings_advise_lost_disk(sql, warning->project, copy, arena, &recovery, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (recovery == NULL) {
-        recovery = arena_printf(arena, "%s \"covey file pull %s/PATH .%s\"%s to copy what you need.", opening, copy,
-                                option, volumes.pull);
-    }
+    const char *recovery = *pull.commands == '\0' ? pull.faults + 1
+                                                  : arena_printf(arena, "%s %s to copy what you need.%s", opening,
+                                                                 pull.commands + strlen(" or "), pull.faults);
     warning->fix =
         arena_printf(arena,
                      "%s To close this report and keep %s, run "
                      "\"covey warning ack %s\". " CONDITION_LAST_RESORT
                      "When you need nothing more from %s, run \"covey delete %s%s\"%s. That deletes the writes that "
                      "you have not copied, and the snapshots taken since the last replica update.",
-                     recovery, copy, warning->uuid, copy, copy, option, volumes.delete);
+                     recovery, copy, warning->uuid, copy, copy, option, advise_deletions(left, warning->uuid, arena));
     return STATUS_OK;
 }
 
