@@ -44,11 +44,13 @@ static int start_instance(struct rpc_call *call, const InstanceSpec *request,
     return STATUS_OK;
 }
 
-/* The start of a forced restart would have to wait for a copy of the instance, so its stop already does. */
+/* The start of a forced restart would have to wait for a copy of the instance, so its stop already does. A copy
+ * in a hung pool never ends. */
 static enum host_job_kind kind_of_stop(const Covey__Internal__V1__StopInstanceRequest *request)
 {
     const bool kills = str_empty(request->save_as_run) && (request->force || request->timeout_ms == 0);
-    return kills && request->final_stop ? HOST_JOB_FORCE_STOP : HOST_JOB_STOP;
+    const bool is_urgent = request->final_stop || (request->spec != NULL && lost_data__has_hung_pool(request->spec));
+    return kills && is_urgent ? HOST_JOB_FORCE_STOP : HOST_JOB_STOP;
 }
 
 static int stop_instance(struct rpc_call *call, const Covey__Internal__V1__StopInstanceRequest *request,

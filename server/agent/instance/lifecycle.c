@@ -557,6 +557,8 @@ int instances__stop(struct host_job **job, const Covey__Internal__V1__StopInstan
     if (force) {
         if ((rc = instances__kill(*job, err)))
             instances__note_run(host, key);
+        if (rc && !request->final_stop) /* processes that wait for a disk exit when it answers */
+            exit_reason__record_temporary_stop(host, key, pid);
         free(key);
         return rc;
     }

@@ -119,6 +119,8 @@ static const char *examine_disk(struct data_probe *probe, const InstanceSpec *sp
     const char *fault = NULL;
     if (verdict.state == POOL_STATE_FAILED) {
         fault = "has failed";
+    } else if (verdict.state == POOL_STATE_HUNG) {
+        fault = "does not answer";
     } else if (verdict.state == POOL_STATE_ABSENT && !may_work_without_pool(probe, spec, disk)) {
         fault = "is unavailable";
     } else if (verdict.state == POOL_STATE_WORKING && is_missing(probe, verdict.directory, disk) &&
@@ -159,6 +161,16 @@ static const char *examine_instance(struct data_probe *probe, const InstanceSpec
         }
     }
     return loss;
+}
+
+bool lost_data__has_hung_pool(const InstanceSpec *spec)
+{
+    bool hangs = spec->pool != NULL && pool_failure__hangs(spec->pool);
+    for (size_t i = 0; i < spec->n_volumes && !hangs; i++) {
+        const VolumeSpec *volume = spec->volumes[i]->volume;
+        hangs = volume != NULL && volume->pool != NULL && pool_failure__hangs(volume->pool);
+    }
+    return hangs;
 }
 
 static int find_lost_data(struct rpc_call *call, const Covey__Internal__V1__FindLostDataRequest *request,

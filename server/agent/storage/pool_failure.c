@@ -2,6 +2,7 @@
 #include "pool_failure.h"
 
 #include "proto/core/cleanup.h"
+#include "proto/core/speedup.h"
 #include "server/agent/system/threads.h"
 
 #include <errno.h>
@@ -12,7 +13,8 @@
 
 enum {
     PROBE_BYTES = 4096,
-    TURN_MS = 5000, /* an examination that has taken longer counts as hung */
+    TURN_MS = 5000,      /* nobody waits for an examination that has taken longer */
+    HUNG_MS = 30 * 1000, /* as the kernel's time limit for a disk's command; a busy disk answers sooner */
 };
 
 struct examination {
@@ -86,14 +88,37 @@ static void init_lock(void)
     waitable_lock_init(&lock);
 }
 
-/* The caller holds the lock. Returns false if the pool hangs. */
+static void take_lock(void)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, init_lock);
+    pthread_mutex_lock(&lock.mutex);
+}
+
+/* The caller holds the lock. */
+static const struct examination *find_running(const char *pool)
+{
+    const struct examination *one = running;
+    while (one != NULL && !str_eq(one->pool, pool)) {
+        one = one->next;
+    }
+    return one;
+}
+
+bool pool_failure__hangs(const PoolSpec *spec)
+{
+    take_lock();
+    const struct examination *one = find_running(spec->name);
+    const bool hangs = one != NULL && time_mono_ms() - one->begun_ms >= speedup_shorten(HUNG_MS);
+    pthread_mutex_unlock(&lock.mutex);
+    return hangs;
+}
+
+/* The caller holds the lock. Returns false if another examination takes too long. */
 static bool await_turn(const char *pool)
 {
     for (;;) {
-        const struct examination *other = running;
-        while (other != NULL && !str_eq(other->pool, pool)) {
-            other = other->next;
-        }
+        const struct examination *other = find_running(pool);
         if (other == NULL) {
             return true;
         }
@@ -107,13 +132,11 @@ static bool await_turn(const char *pool)
 
 struct pool_verdict pool_failure__examine(struct host *host, const PoolSpec *spec, struct arena *arena)
 {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
     struct examination own = {.pool = spec->name};
-    pthread_once(&once, init_lock);
-    pthread_mutex_lock(&lock.mutex);
+    take_lock();
     if (!await_turn(spec->name)) {
         pthread_mutex_unlock(&lock.mutex);
-        return (struct pool_verdict){.state = POOL_STATE_UNKNOWN};
+        return (struct pool_verdict){.state = pool_failure__hangs(spec) ? POOL_STATE_HUNG : POOL_STATE_UNKNOWN};
     }
     own.begun_ms = time_mono_ms();
     LL_PREPEND(running, &own);

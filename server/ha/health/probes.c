@@ -216,7 +216,9 @@ static int check_storage(struct sql *sql, const struct round *round, const struc
             .member = probe->member,
             .cause = cause,
             .fix = on_ceph ? "Run \"ceph status\" on that member, and repair Ceph or the network to it." : NULL};
-        if (probe->storage->has_failed && data_loss_advise(sql, &condition, round->findings->arena, err) != STATUS_OK) {
+        const bool hangs = !probe->storage->is_examined && !pool_driver_remote(probe->pool->driver);
+        if ((probe->storage->has_failed || hangs) &&
+            data_loss_advise(sql, &condition, round->findings->arena, err) != STATUS_OK) {
             return (int)err->code;
         }
         findings_add(round->findings, condition);

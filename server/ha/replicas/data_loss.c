@@ -24,14 +24,14 @@ struct loss {
     uint64_t member;
     int64_t since_ns; /* Unix time, only for reports */
     int64_t since_ms, next_attempt_ms;
+    bool blocks_stop;
 };
 
-/* Only the job changes these, so it reads them without the lock. */
 static struct {
-    pthread_mutex_t lock;
-    struct loss *list; /* sorted by instance */
+    pthread_mutex_t lock; /* protects the rest */
+    struct loss *list;    /* sorted by instance */
     size_t count;
-    uint64_t term;
+    uint64_t term; /* only the job changes this, so it reads it without the lock */
 } losses = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 struct suspect_member {
@@ -77,6 +77,7 @@ static int by_instance(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+/* The caller holds the lock. */
 static struct loss *find_loss(int64_t instance)
 {
     const struct loss key = {.instance = instance};
@@ -93,6 +94,40 @@ int64_t data_loss_since_ns(int64_t instance)
     return since_ns;
 }
 
+void data_loss_begin_stop(int64_t instance)
+{
+    pthread_mutex_lock(&losses.lock);
+    struct loss *loss = find_loss(instance);
+    if (loss != NULL) {
+        loss->next_attempt_ms = INT64_MAX;
+    }
+    pthread_mutex_unlock(&losses.lock);
+}
+
+void data_loss_end_stop(int64_t instance, bool has_stopped)
+{
+    pthread_mutex_lock(&losses.lock);
+    struct loss *loss = find_loss(instance);
+    const bool is_news = loss != NULL && loss->blocks_stop == has_stopped;
+    if (loss != NULL) {
+        loss->next_attempt_ms = time_mono_ms() + speedup_shorten(ATTEMPT_GAP_MS);
+        loss->blocks_stop = !has_stopped;
+    }
+    pthread_mutex_unlock(&losses.lock);
+    if (is_news) {
+        placement_doubt_pools(); /* renews the report */
+    }
+}
+
+bool data_loss_blocks_stop(int64_t instance)
+{
+    pthread_mutex_lock(&losses.lock);
+    const struct loss *loss = find_loss(instance);
+    const bool blocks = loss != NULL && loss->blocks_stop;
+    pthread_mutex_unlock(&losses.lock);
+    return blocks;
+}
+
 static bool is_confirmed(const struct suspect_member *member, size_t index)
 {
     return member->answer != NULL && !str_empty(member->answer[index]);
@@ -105,6 +140,7 @@ static void update_losses(const struct round *round, uint64_t term)
     struct loss *list = xcalloc(round->instance_count + 1, sizeof *list);
     size_t count = 0;
     bool has_new = false;
+    pthread_mutex_lock(&losses.lock);
     for (size_t m = 0; m < round->member_count; m++) {
         const struct suspect_member *member = &round->members[m];
         for (size_t i = 0; i < member->count; i++) {
@@ -113,7 +149,10 @@ static void update_losses(const struct round *round, uint64_t term)
             if (is_known && (is_confirmed(member, i) || (member->answer == NULL && member_connected(member->id)))) {
                 list[count++] = *known;
             } else if (is_confirmed(member, i)) {
-                list[count++] = (struct loss){member->instances[i], member->id, time_unix_ns(), time_mono_ms(), 0};
+                list[count++] = (struct loss){.instance = member->instances[i],
+                                              .member = member->id,
+                                              .since_ns = time_unix_ns(),
+                                              .since_ms = time_mono_ms()};
                 has_new = true;
                 log_warn("replicas.data_lost", "instance=%s project=%s text=\"%s\"", member->specs[i]->name,
                          member->specs[i]->project, member->answer[i]);
@@ -121,7 +160,6 @@ static void update_losses(const struct round *round, uint64_t term)
         }
     }
     qsort(list, count, sizeof *list, by_instance);
-    pthread_mutex_lock(&losses.lock);
     free(losses.list);
     losses.list = list;
     losses.count = count;
@@ -199,6 +237,7 @@ static void request_failover(const struct suspect_member *member, struct arena *
     request.term = losses.term;
     request.member = member->id;
     request.lost_instances = arena_alloc(arena, member->count * sizeof *request.lost_instances);
+    pthread_mutex_lock(&losses.lock);
     for (size_t i = 0; i < member->count && threshold_ms != 0; i++) {
         struct loss *loss = is_confirmed(member, i) ? find_loss(member->instances[i]) : NULL;
         if (loss != NULL && now_ms - loss->since_ms >= threshold_ms && now_ms >= loss->next_attempt_ms) {
@@ -206,6 +245,7 @@ static void request_failover(const struct suspect_member *member, struct arena *
             request.lost_instances[request.n_lost_instances++] = loss->instance;
         }
     }
+    pthread_mutex_unlock(&losses.lock);
     const struct self_request asked = {
         .service = "covey.internal.v1.Replicas", .method = "TakeOver", .request = &request.base};
     if (request.n_lost_instances > 0 && self_request_send(&asked, arena, &err) != STATUS_OK &&

@@ -18,6 +18,7 @@ struct report {
     size_t count;
     const char *replicas;   /* sentences, each after a space */
     const char *promotions; /* a list of commands */
+    const char *stuck_on;   /* the member's name, if it could not stop an instance; otherwise NULL */
 };
 
 static bool uses_pool(const Covey__Internal__V1__InstanceSpec *spec, const char *pool)
@@ -48,6 +49,9 @@ static const char *predict(const struct instance *instance, const struct replica
     if (assessment->usable == 0) {
         return arena_printf(arena, "cannot start from a replica (%s)", assessment->problems);
     }
+    if (data_loss_blocks_stop(instance->id)) {
+        return arena_printf(arena, "cannot fail over, because %s could not stop it", instance->member_name);
+    }
     if (threshold_s == 0) {
         return arena_printf(arena, "fails over only with %s, because cluster.healing_threshold is not set", promotion);
     }
@@ -71,7 +75,14 @@ static int add_instance(struct sql *sql, struct report *report, int64_t id, stru
         data_loss_spec(sql, instance, scratch, &spec, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!uses_pool(spec, report->condition->name) || report->count++ >= NAMED_MAX) {
+    if (!uses_pool(spec, report->condition->name)) {
+        return STATUS_OK;
+    }
+    const bool is_stuck = data_loss_blocks_stop(id);
+    if (is_stuck) {
+        report->stuck_on = arena_strdup(arena, instance->member_name);
+    }
+    if (report->count++ >= NAMED_MAX) {
         return STATUS_OK;
     }
     if (replicas_assess(sql, instance, &report->online, NULL, scratch, &assessment, err) != STATUS_OK) {
@@ -84,7 +95,10 @@ static int add_instance(struct sql *sql, struct report *report, int64_t id, stru
         arena_printf(arena, "%s Instance %s has %s on %s, and %s.", report->replicas, instance->name,
                      assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
                      predict(instance, &assessment, promotion, scratch));
-    report->promotions = arena_printf(arena, "%s%s%s", report->promotions, report->count > 1 ? ", " : "", promotion);
+    if (!is_stuck) {
+        report->promotions =
+            arena_printf(arena, "%s%s%s", report->promotions, *report->promotions != '\0' ? ", " : "", promotion);
+    }
     return STATUS_OK;
 }
 
@@ -98,6 +112,21 @@ static int add_instances(struct sql *sql, struct report *report, struct error *e
         status = add_instance(sql, report, due.ids[i], &scratch, err);
     }
     return status;
+}
+
+static const char *advise_last_resort(const struct report *report)
+{
+    const char *text = "";
+    if (*report->promotions != '\0') {
+        text = arena_printf(report->arena, "To continue from the replicas now, run %s. ", report->promotions);
+    }
+    if (report->stuck_on != NULL) {
+        text = arena_printf(report->arena,
+                            "%sProcesses that wait for a disk cannot be killed. To let such an instance continue from "
+                            "its replica, cut the power of %s, which stops all its instances. ",
+                            text, report->stuck_on);
+    }
+    return text;
 }
 
 int data_loss_advise(struct sql *sql, struct condition *condition, struct arena *arena, struct error *err)
@@ -117,8 +146,7 @@ int data_loss_advise(struct sql *sql, struct condition *condition, struct arena 
     condition->fix = arena_printf(arena,
                                   "If you can, attach and mount the disk, or remove the cause that \"dmesg\" or the "
                                   "description gives, because the pool has the newest data.%s " CONDITION_LAST_RESORT
-                                  "To continue from the replicas now, run %s. The writes since "
-                                  "their last update stay on that disk.",
-                                  report.replicas, report.promotions);
+                                  "%sThe writes since the last replica update stay on that disk.",
+                                  report.replicas, advise_last_resort(&report));
     return STATUS_OK;
 }

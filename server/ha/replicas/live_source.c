@@ -3,6 +3,7 @@
 #include "failover.h"
 
 #include "data_loss.h"
+#include "proto/core/hint.h"
 #include "proto/core/time_units.h"
 #include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
@@ -79,8 +80,12 @@ static int kill_run(struct held *held, enum power_event event, struct error *err
     }
     const struct instance *instance = held->instance;
     const bool was_alive = code_alive(held_status(held));
-    if (instance_shut_down(held->job, instance, held->spec, SHUTDOWN_KILL, err) != STATUS_OK) {
-        return error_prefix(err, "Failed to stop instance \"%s\" on %s", instance->name, instance->member_name);
+    data_loss_begin_stop(held->id);
+    const int status = instance_shut_down(held->job, instance, held->spec, SHUTDOWN_KILL, err);
+    data_loss_end_stop(held->id, status == STATUS_OK);
+    if (status != STATUS_OK) {
+        error_prefix(err, "Failed to stop instance \"%s\" on %s", instance->name, instance->member_name);
+        return error_hint(err, "if its processes wait for a pool that hangs, repair that pool or switch the host off");
     }
     instance_status_note(the_daemon, instance->member, instance->project, instance->name, CODE_STOPPED);
     if (was_alive) {

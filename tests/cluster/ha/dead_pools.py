@@ -1,8 +1,11 @@
 """An instance fails over from a member that is online, but has lost the pool of its root or of its volume."""
+import contextlib
 import fcntl
 import os
 import shutil
 import signal
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import leftovers
 import machines
@@ -14,6 +17,7 @@ from replicated import (HEALING, SECONDS, create, fails, locations, settle, shel
                         wait_for_updates)
 
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, b"\2\0\0\0"  # an ioctl of XFS, and its argument
+FREEZE, THAW = 0xC0045877, 0xC0045878
 
 
 def start(config: dict[str, str]) -> tuple[Cluster, Member, Member]:
@@ -50,6 +54,22 @@ def shut_down_xfs(member: Member) -> None:
     os.close(pool)
 
 
+@contextlib.contextmanager
+def frozen_pool(member: Member) -> Iterator[None]:
+    """Whoever writes to it waits, and cannot be killed."""
+    pool = os.open(f"{member.dir}/storage-pools/data", os.O_RDONLY)
+    fcntl.ioctl(pool, FREEZE)
+    try:
+        yield
+    finally:
+        fcntl.ioctl(pool, THAW)
+        os.close(pool)
+
+
+def doctor(member: Member) -> str:
+    return " ".join(member.covey("doctor", "--details", check=False).stdout.split())
+
+
 def launch(home: Member, name: str, *options: str, note: str = "/note") -> None:
     """Its replicas have "sent" in the note, and its own member "unsent"."""
     create(home, name, *options)
@@ -68,10 +88,10 @@ def reboot_without_disk(cluster: Cluster, home: Member) -> None:
     cluster.wait_online(SECONDS)
 
 
-def pool_problem(member: Member, text: str = "") -> dict:
+def pool_problem(member: Member, text: str = "", check: str = "pool-unavailable") -> dict:
     def find() -> list[dict]:
         return [one for one in member.rest.get("/1.0/cluster/problems")
-                if one["check"] == "pool-unavailable" and text in one["fix"]]
+                if one["check"] == check and text in one["fix"]]
     return wait_until(find, SECONDS, f"a report of the pool with {text!r}", every=1)[0]
 
 
@@ -107,12 +127,16 @@ def pool_that_is_dead_at_boot_causes_a_failover() -> None:
     assert leader.members()[home.name]["status"] == "Online"
     assert pid_of(leader, "web") == web and shell(leader, "web", "cat /note") == "unsent"
     pool_problem(leader, "--recreate")
-    assert any("comes back, copy what you need from db-lost" in one["fix"]
-               for one in leader.rest.get("/1.0/cluster/problems"))
+    report = doctor(leader)
+    assert "If its disk comes back, copy what you need from volume files-lost." in report, report
+    assert "file pull app-lost/PATH" in report and "volume file pull" not in report, report
+    assert "Do likewise for db" in report, report
+    assert "file pull" not in pool_problem(leader, "comes back, copy what you need from db-lost", "failover")["fix"]
 
     plug_in(home)
     assert pull(leader, "db-lost/note") == "unsent"
     assert leader.covey("storage", "volume", "file", "pull", "data", "files-lost/note", "-").stdout == "unsent\n"
+    wait_until(lambda: "volume file pull data files-lost/PATH" in doctor(leader), SECONDS, "the advice", every=2)
     leader.covey("cluster", "restore", home.name, "--force", seconds=SECONDS)
     assert locations(leader, "Running") == dict.fromkeys(("db", "app", "web"), home.name)
 
@@ -157,6 +181,39 @@ def pool_that_fails_under_running_instances_causes_a_failover() -> None:
     assert not any(os.path.exists(f"/proc/{pids[name]}/ns/net") for name in ("db", "app"))
     assert shell(leader, "db", "cat /note") == shell(leader, "app", "cat /files/note") == "sent"
     assert pid_of(leader, "web") == pids["web"] and leader.members()[home.name]["status"] == "Online"
+    assert pull(leader, "db-lost/note") == "unsent"
+
+
+@test(600, cost="long")
+def pool_that_hangs_causes_a_failover_of_what_can_be_stopped() -> None:
+    cluster, leader, home = start(HEALING)
+    create_pool(cluster, "data", "xfs", "400MiB")
+    launch(home, "db", "--storage", "data")
+    launch(home, "app", "--volume", "data/files:/files", note="/files/note")
+    launch(home, "writer", "--storage", "data")
+    launch(home, "web")
+    shell(home, "writer", "setsid sh -c 'while sleep 0.2; do echo more >/log; done' </dev/null >/dev/null 2>&1 &")
+    pids = {name: pid_of(leader, name) for name in ("db", "app", "writer", "web")}
+    with ThreadPoolExecutor() as threads, frozen_pool(home):
+        update = threads.submit(leader.covey, "replica", "update", "db", check=False, seconds=3 * SECONDS)
+        pool_problem(leader, "Instance writer has replicas", "pool-write")
+        wait_for_failover(leader, home, "db", "app")
+        assert update.result().returncode != 0
+        assert not any(os.path.exists(f"/proc/{pids[name]}/ns/net") for name in ("db", "app"))
+        assert shell(leader, "db", "cat /note") == shell(leader, "app", "cat /files/note") == "sent"
+
+        pool_problem(leader, f"cannot fail over, because {home.name} could not stop it", "pool-write")
+        report = doctor(leader)
+        assert f"cut the power of {home.name}" in report and "promote writer" not in report, report
+        assert "from volume files-lost; if that fails" in report and "volume file pull" not in report, report
+        assert locations(home)["writer"] == home.name and "writer-lost" not in locations(home)
+        assert pid_of(leader, "web") == pids["web"] and shell(leader, "web", "cat /note") == "unsent"
+        leader.covey("replica", "update", "web")
+        leader.rest.patch("/1.0", {"config": {"cluster.healing_threshold": "600"}})
+        wait_until(lambda: not leader.rest.get("/1.0/operations?all-projects=true").get("running"), SECONDS,
+                   "the end of the last attempt", every=1)
+    wait_until(lambda: pid_of(leader, "writer") not in (0, -1, pids["writer"]), SECONDS, "a new start", every=1)
+    assert locations(leader, "Running")["writer"] == home.name and shell(leader, "writer", "cat /note") == "unsent"
     assert pull(leader, "db-lost/note") == "unsent"
 
 
