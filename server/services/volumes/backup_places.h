@@ -23,7 +23,7 @@ int backup_place_load(struct sql *sql, int64_t instance, int64_t created_ms, str
 /* Call this before an instance's backup reads any data. A repeated call keeps the place, unless the instance has
  * continued from another copy meanwhile. */
 int backup_place_take(struct sql *sql, const struct backup *row, struct arena *arena, struct error *err);
-/* The instance is known not to have changed since the replica with this lineage, so its finished backups add nothing. */
+/* The instance has not changed since the replica with this lineage, so its finished backups add nothing. */
 int backup_places_rewind(struct sql *sql, int64_t instance, const char *lineage, struct error *err);
 
 #endif
