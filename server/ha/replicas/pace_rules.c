@@ -56,7 +56,7 @@ void pace_end_turn(struct pace *pace, enum pace_outcome outcome, int64_t now_ms)
         rest_ms = CHECK_REST_FACTOR * took_ms;
         break;
     case PACE_UPDATED:
-        rest_ms = took_ms;
+        rest_ms = smaller(took_ms, pace->took_ms[0]);
         remember(pace->took_ms, took_ms);
         break;
     case PACE_FAILED:

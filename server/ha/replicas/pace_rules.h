@@ -33,7 +33,7 @@ struct pace {
 };
 
 /* A turn begins early enough for its update to end within the accepted loss. If updates take too long for that, the
- * instance rests for as long as the last one has taken. */
+ * instance rests for as long as the shorter of the last two has taken, so that it catches up after a single burst. */
 int64_t pace_due_ms(const struct pace *pace);
 void pace_begin_turn(struct pace *pace, int64_t now_ms);
 void pace_end_turn(struct pace *pace, enum pace_outcome outcome, int64_t now_ms);

@@ -65,6 +65,7 @@ static void one_slow_update_is_no_condition(void **state)
         assert_true(pace_loss_ms(&run.pace, run.now_ms) > 10000);
         assert_false(pace_is_behind(&run.pace, run.now_ms));
         take_turns(&run, 1, PACE_UPDATED, 500);
+        assert_true(run.rest_ms < ACCEPTED_MS / 2);
     }
 }
 
