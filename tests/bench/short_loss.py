@@ -5,6 +5,7 @@ import glob
 import os
 import pathlib
 import random
+import re
 import statistics
 import subprocess
 import time
@@ -16,7 +17,7 @@ import replicated
 from leftovers import power_off
 from loads import FAILURES, begin_test, end_test
 from service_images import postgres_directory
-from services import CLIENTS, LONG_SECONDS, MIB, Place, Rows, start_cluster, start_database, written_bytes
+from services import CLIENTS, LONG_SECONDS, MIB, PAGE_BYTES, Place, Rows, start_cluster, start_database, written_bytes
 
 ACCEPTED = "5s"
 RATE = 100
@@ -37,12 +38,45 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--power-cuts", type=number, default=20, help="of the part short-loss")
     parser.add_argument("--cut-seconds", type=number, default=10,
                         help=f"in the part short-loss, the load lasts {WARM_SECONDS} s and a random part of this time")
+    parser.add_argument("--fresh-tables", action="store_true",
+                        help="in the part short-loss, do not fragment the largest table as many updates would")
     parser.add_argument("--loss-wear-seconds", type=number, default=60, help="of each turn of the part short-loss-wear")
 
 
 def replica_dates(member: harness.Member, name: str) -> list[float]:
     return [datetime.datetime.fromisoformat(one["taken_at"]).timestamp()
             for one in replicated.replicas(member, name).values() if one["usable"]]
+
+
+def count_extents(path: pathlib.Path) -> int:
+    said = subprocess.check_output(["xfs_io", "-r", "-c", "stat", path], text=True)
+    return int(re.findall(r"nextents = (\d+)", said)[0])
+
+
+def await_scheduled_update(place: Place) -> None:
+    place.run("date >aged")
+    written = time.time()
+    harness.wait_until(lambda: min(replica_dates(place.member, place.name), default=0) > written, SECONDS,
+                       "an update of the replicas", every=0.5)
+
+
+def age_table(place: Place) -> None:
+    """After hours of updates, each page of a table is an extent. Rewriting every second shared page has that effect."""
+    pid = place.member.rest.get(f"/1.0/instances/{place.name}/state")["pid"]
+    table = max(pathlib.Path(f"/proc/{pid}/root{place.path}/db/base").glob("*/*"), key=lambda path: path.stat().st_size)
+    pages = table.stat().st_size // PAGE_BYTES
+    if count_extents(table) > 0.9 * pages:
+        return
+    place.run("pg_ctl --wait --pgdata db stop")
+    place.update_replicas()
+    with table.open("r+b") as file:
+        for offset in range(0, pages * PAGE_BYTES, 2 * PAGE_BYTES):
+            os.pwrite(file.fileno(), os.pread(file.fileno(), PAGE_BYTES, offset), offset)
+        os.fsync(file.fileno())
+    place.start_postgres()
+    for _ in range(3):  # the later ones age the spares
+        await_scheduled_update(place)
+    print(f"the table has {pages} pages in {count_extents(table)} extents", flush=True)
 
 
 def start_load(place: Place, directory: str) -> subprocess.Popen[bytes]:
@@ -111,8 +145,8 @@ def cut_power(cluster: harness.Cluster, place: Place, number: int, seconds: floa
     commits = read_commits(directory, cut)
     await_failover(cluster, place)
     kept = float(place.run(f"psql --host {place.path} --no-align --tuples-only postgres -c "
-                           "'SELECT extract(epoch FROM max(mtime)::timestamptz) FROM pgbench_history'"))
-    return Round(max(0, max(commits)[0] - kept), max(ms for _, ms in commits), oldest)
+                           "'SELECT coalesce(extract(epoch FROM max(mtime)::timestamptz), 0) FROM pgbench_history'"))
+    return Round(max(0, max(commits)[0] - max(kept, min(commits)[0])), max(ms for _, ms in commits), oldest)
 
 
 def part_short_loss(kind: str, options: argparse.Namespace) -> Rows:
@@ -129,6 +163,8 @@ def part_short_loss(kind: str, options: argparse.Namespace) -> Rows:
         place.member.covey("protect", "db", "--no-backups", "--max-loss", ACCEPTED, "--yes", seconds=LONG_SECONDS)
         for number in range(options.power_cuts):
             lost = place.member
+            if not options.fresh_tables:
+                age_table(place)
             rounds.append(cut_power(cluster, place, number, WARM_SECONDS + random.uniform(0, options.cut_seconds)))
             print(f"power cut {number + 1}: {rounds[-1]}", flush=True)
             if number + 1 < options.power_cuts:
