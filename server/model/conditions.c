@@ -238,7 +238,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                 .severity = WARNING_MODERATE,
                                 .periodic = true},
     [WARNING_OUTDATED_START] = {.check = "outdated-start",
-                                .name = "Instance needs a restart after the upgrade",
+                                .name = "Restart needed after the upgrade",
                                 .fix = "Run \"covey restart {object}\".",
                                 .severity = WARNING_MODERATE,
                                 .periodic = true},

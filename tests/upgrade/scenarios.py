@@ -105,7 +105,7 @@ def services_outlast_an_upgrade():
             places[0].reach(added)
             check_status(cluster, count)
             found = {one["type"] for one in last.rest.get("/1.0/warnings?recursion=1") if one["status"] == "new"}
-            assert not {one for one in found if not re.search("different versions|Replica is", one)}, found
+            assert not {one for one in found if not re.search("different versions|Replica is|Restart", one)}, found
         last.upgrade()
         wait_until_serving(cluster)
         check_networks()

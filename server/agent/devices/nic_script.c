@@ -1,6 +1,7 @@
 /* See nic_script.h. The ingress limit is a queueing discipline. The egress limit and all filters are an nftables table
  * on the ingress hook of the host's end. */
 #include "nic_script.h"
+#include "server/agent/network/firewall/inbound.h"
 #include "server/agent/network/ovn/ovn.h"
 #include "server/agent/system/specs.h"
 #include <arpa/inet.h>
@@ -208,6 +209,34 @@ static void add_routes(const struct nic_setup *setup, const char *family, const 
     }
 }
 
+/* An announced route may lie inside a subnet with NAT, which the network's table closes to the outside. */
+static void add_announcements(const struct nic_setup *setup, struct buf *up, struct buf *down)
+{
+    static const char *const families[][2] = {{"ipv4.routes.external", "ip"}, {"ipv6.routes.external", "ip6"}};
+    const char *name = setup->interface;
+    struct buf rules = {0};
+    char item[64];
+    if (!str_eq(setup->type, "bridged")) {
+        return;
+    }
+    for (size_t i = 0; i < countof(families); i++) {
+        for (const char *at = device_get(setup->device, families[i][0]);
+             at != NULL && config__next_item(&at, item, sizeof item);) {
+            buf_printf(&rules, "oifname \"%s\" %s daddr %s meta priority set " INBOUND_ANNOUNCED_PRIORITY "\n",
+                       setup->parent, families[i][1], item);
+        }
+    }
+    if (rules.len > 0) {
+        buf_printf(up,
+                   "nft -f - <<'END'\nadd table inet covey_routes/%s\ndelete table inet covey_routes/%s\n"
+                   "table inet covey_routes/%s {\nchain announced {\ntype filter hook forward priority -1; policy "
+                   "accept;\n%s}\n}\nEND\n",
+                   name, name, name, rules.data);
+        buf_printf(down, "nft delete table inet covey_routes/%s || true\n", name);
+    }
+    buf_free(&rules);
+}
+
 /* Makes the host the gateway of these addresses, and lets it answer for them on the parent. */
 static void add_routed(const struct nic_setup *setup, const char *family, const char *gateway, struct buf *up,
                        struct buf *down)
@@ -281,4 +310,5 @@ void nic_script(const struct nic_setup *setup, struct buf *up, struct buf *down)
     add_routes(setup, "-6", "routes", up, down);
     add_routes(setup, "-4", "routes.external", up, down);
     add_routes(setup, "-6", "routes.external", up, down);
+    add_announcements(setup, up, down);
 }

@@ -2,6 +2,7 @@
 #include "outdated_start.h"
 
 #include "device_parts.h"
+#include "server/agent/network/firewall/inbound.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/conditions.h"
 
@@ -28,27 +29,95 @@ int outdated_start__admit_devices(const struct host *host, const char *key, stru
                          "started it");
 }
 
-void host_check_starts(struct host *host)
+struct outdated_list {
+    struct arena arena;
+    struct condition *list;
+    size_t count;
+};
+
+static void add_finding(struct outdated_list *findings, struct condition condition)
 {
-    AUTO(arena_clear) struct arena arena;
-    InstanceStatus **all = NULL;
-    size_t count = 0, found = 0;
-    arena_init(&arena);
-    host_instances(host, &arena, &all, &count);
-    struct condition *list = arena_alloc(&arena, (count + 1) * sizeof *list);
-    for (size_t i = 0; i < count; i++) {
-        AUTO(free_memory) char *key = instances__key(all[i]->project, all[i]->name);
-        /* An instance whose state is unknown may be running, and the watchdog may be unable to find it. */
-        if (all[i]->status_code != INSTANCE_STOPPED && all[i]->status_code != INSTANCE_STARTING &&
-            is_outdated(host, key)) {
-            list[found++] = (struct condition){
-                .kind = WARNING_OUTDATED_START,
-                .object = CONDITION_INSTANCE,
-                .project = all[i]->project,
-                .name = all[i]->name,
-                .cause = "A release before 0.5 started it. Until it is restarted, its devices cannot change, and "
-                         "fencing and the freezing of its file systems may fail."};
+    condition.kind = WARNING_OUTDATED_START;
+    findings->list = arena_grow(&findings->arena, findings->list, findings->count, sizeof condition);
+    findings->list[findings->count++] = condition;
+}
+
+/* Removes the instance's ports from `exempt`, and returns the network of one of them, or NULL. */
+static const char *take_exempt_ports(const struct host *host, const char *key, json_t *exempt, struct arena *arena)
+{
+    json_auto_t *record = json_object_size(exempt) > 0 ? device_record__read(host, key) : NULL;
+    const json_t *parts = json_object_get(record, "now");
+    const char *found = NULL;
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const char *port = part_text(json_array_get(parts, i), "host_name");
+        const char *network = json_string_value(json_object_get(exempt, port));
+        if (network != NULL) {
+            found = arena_strdup(arena, network);
+            json_object_del(exempt, port);
         }
     }
-    conditions_replace(WARNING_OUTDATED_START, false, list, found);
+    return found;
+}
+
+static void check_instance(const struct host *host, const InstanceStatus *instance, json_t *exempt,
+                           struct outdated_list *findings)
+{
+    AUTO(free_memory) char *key = instances__key(instance->project, instance->name);
+    struct condition condition = {.object = CONDITION_INSTANCE, .project = instance->project, .name = instance->name};
+    const char *network = take_exempt_ports(host, key, exempt, &findings->arena);
+    /* An instance whose state is unknown may be running, and the watchdog may be unable to find it. */
+    if (instance->status_code == INSTANCE_STOPPED || instance->status_code == INSTANCE_STARTING) {
+        return;
+    }
+    if (is_outdated(host, key)) {
+        condition.cause = "A release before 0.5 started it. Until it is restarted, its devices cannot change, and "
+                          "fencing and the freezing of its file systems may fail.";
+        add_finding(findings, condition);
+    }
+    if (network != NULL) {
+        condition.part = "inbound";
+        condition.cause = arena_printf(&findings->arena,
+                                       "Until its next start, computers with a route to network %s reach all its "
+                                       "ports, and afterwards only exposed ones.",
+                                       network);
+        add_finding(findings, condition);
+    }
+}
+
+/* These are external interfaces, tunnels and the uplinks of OVN. */
+static void check_other_ports(json_t *exempt, struct outdated_list *findings)
+{
+    const char *port = NULL;
+    const json_t *network = NULL;
+    json_object_foreach(exempt, port, network)
+    {
+        add_finding(
+            findings,
+            (struct condition){
+                .object = CONDITION_NETWORK,
+                .name = json_string_value(network),
+                .part = port,
+                .cause = arena_printf(&findings->arena,
+                                      "Until the member's next reboot, computers with a route to it reach "
+                                      "everything behind its port %s, and afterwards only exposed ports.",
+                                      port),
+                .fix = arena_printf(&findings->arena,
+                                    "Reboot the member, or run \"ip link set dev %s group default\" on it.", port)});
+    }
+}
+
+void host_check_starts(struct host *host)
+{
+    struct outdated_list findings = {0};
+    InstanceStatus **all = NULL;
+    size_t count = 0;
+    json_auto_t *exempt = inbound_list_exempt_ports(host);
+    arena_init(&findings.arena);
+    host_instances(host, &findings.arena, &all, &count);
+    for (size_t i = 0; i < count; i++) {
+        check_instance(host, all[i], exempt, &findings);
+    }
+    check_other_ports(exempt, &findings);
+    conditions_replace(WARNING_OUTDATED_START, false, findings.list, findings.count);
+    arena_clear(&findings.arena);
 }

@@ -7,7 +7,7 @@
 
 /* Call this before the devices of a running instance change. Fails with FAILED_PRECONDITION if it needs a restart. */
 int outdated_start__admit_devices(const struct host *host, const char *key, struct error *err);
-/* Reports each such instance as a condition. */
+/* Reports each such instance as a condition, and each one that is still exempt from its network's inbound rules. */
 void host_check_starts(struct host *host);
 
 #endif

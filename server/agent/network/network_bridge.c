@@ -1,6 +1,6 @@
 /* The Linux bridge of a network: link, addresses, routes, ports, packet filter. Every step looks at what is there and changes the difference, so that
  * it may be repeated at any time (a daemon's start, a new configuration). Blocks on ip and nft. Under networks->lock. */
-#include "server/agent/network/firewall/firewall.h"
+#include "server/agent/network/firewall/inbound.h"
 #include "host_use.h"
 #include "server/agent/system/link.h"
 #include "vlan_ports.h"
@@ -61,9 +61,7 @@ static int link_make(const struct network *now, struct error *err)
     const char *mac = network__get(now, "bridge.hwaddr"), *name = now->name;
     char owner[ALIAS_BYTES_MAX];
     owner_text(now, owner);
-    int rc = STATUS_OK;
-    if (!tool__interface(name))
-        rc = TOOL(err, "ip", "link", "add", "name", name, "type", "bridge");
+    int rc = inbound__prepare_bridge(now, err);
     if (!rc)
         rc = TOOL(err, "ip", "link", "set", "dev", name, "address", mac ? mac : now->hwaddr);
     if (!rc)
@@ -311,6 +309,7 @@ static void filter_rules(const struct network *now, const char *family, struct b
     snprintf(key, sizeof(key), "%s.routing", family);
     const char *verdict = network__bool(now, key) ? "accept" : "reject";
     buf_printf(forward, "    iifname \"%s\" oifname \"%s\" accept\n", name, name);
+    inbound__add_jumps(now, family, input, forward);
     buf_printf(forward, "    iifname \"%s\" meta nfproto %s %s\n    oifname \"%s\" meta nfproto %s %s\n", name, protocol, verdict, name, protocol, verdict);
 }
 

@@ -303,7 +303,7 @@ def check_priority(member):
     assert "packets 0 " not in member.shell("nft", "list", "table", "bridge", "seen")
     member.shell("nft", "delete", "table", "bridge", "seen")
     member.lxc("config", "unset", "c1", "limits.network.priority")
-    assert "meta priority" not in member.shell("nft", "list", "ruleset")
+    assert "meta priority set" not in member.shell("nft", "list", "ruleset")
 
 
 def check_rules(one, other):

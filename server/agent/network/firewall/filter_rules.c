@@ -136,6 +136,21 @@ void acl_rules_add(const Covey__V1__NetworkAcl *const *acls, size_t count, bool 
     add_acls(out, acls, count, verdicts, ingress ? "" : NULL, ingress ? NULL : "");
 }
 
+/* A rule without a source is what an exposed port needs, and no decision about who may use the private addresses. */
+void acl_openings_add(const struct acl_target *target, struct buf *out)
+{
+    const struct acl_verdicts verdicts = {.label = target->network, .allow = "accept", .reject = "reject"};
+    for (size_t i = 0; i < target->acl_count; i++) {
+        for (size_t k = 0; k < target->acls[i]->n_ingress; k++) {
+            Rule rule = *target->acls[i]->ingress[k];
+            if (str_eq(rule.action, "allow") && !str_empty(rule.source) && !str_eq(rule.state, "disabled")) {
+                rule.state = "enabled"; /* The chain of the ACLs logs the packet. */
+                add_rule(out, &verdicts, "", &rule);
+            }
+        }
+    }
+}
+
 static void add_acl_chain(struct buf *out, const char *chain, const struct acl_target *target, const char *ingress,
                           const char *egress)
 {

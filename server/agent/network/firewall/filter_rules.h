@@ -22,6 +22,9 @@ struct acl_target {
 /* Appends chains to the body of the network's table, or nothing if the network has no ACLs. */
 void acl_chains(const struct acl_target *target, struct buf *out);
 
+/* Appends a rule that accepts the packets of each ingress rule that allows a named source. */
+void acl_openings_add(const struct acl_target *target, struct buf *out);
+
 /* What the actions allow and reject are in a chain, and the name under which its rules log. */
 struct acl_verdicts {
     const char *label, *allow, *reject;

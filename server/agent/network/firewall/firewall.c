@@ -1,6 +1,7 @@
 /* See firewall.h. */
 #include "firewall.h"
 
+#include "inbound.h"
 #include "server/agent/network/backends/backend_probes.h"
 
 #include <stdio.h>
@@ -60,26 +61,24 @@ static const struct forward_overlay *overlay_of(const struct firewall_plan *plan
     return plan->overlay.network != NULL ? &plan->overlay : NULL;
 }
 
-static void add_acls(const struct network *network, struct buf *out)
+/* The result borrows from `acls`, which the caller frees. */
+static struct acl_target find_acls(const struct network *network, struct buf *acls)
 {
-    struct buf acls = {0};
     char name[ACL_ITEM_BYTES];
     for (const char *at = network__get(network, "security.acls"); config__next_item(&at, name, sizeof name);) {
         const Covey__V1__NetworkAcl *acl = rule_store_acl(network->all->rules, name);
         if (acl != NULL) {
-            buf_add(&acls, (const void *)&acl, sizeof(void *));
+            buf_add(acls, (const void *)&acl, sizeof(void *));
         }
     }
-    acl_chains(&(struct acl_target){.network = network->name,
-                                    .config = network->config,
-                                    .count = network->count,
-                                    .acls = (const Covey__V1__NetworkAcl *const *)acls.data,
-                                    .acl_count = acls.len / sizeof(void *),
-                                    .own_ipv4 = network->own_ipv4,
-                                    .own_ipv6 = network->own_ipv6,
-                                    .accept_bridged = network->driver->spans_cluster},
-               out);
-    buf_free(&acls);
+    return (struct acl_target){.network = network->name,
+                               .config = network->config,
+                               .count = network->count,
+                               .acls = (const Covey__V1__NetworkAcl *const *)acls->data,
+                               .acl_count = acls->len / sizeof(void *),
+                               .own_ipv4 = network->own_ipv4,
+                               .own_ipv6 = network->own_ipv6,
+                               .accept_bridged = network->driver->spans_cluster};
 }
 
 static bool has_forwards(const struct network *network)
@@ -91,11 +90,15 @@ static bool has_forwards(const struct network *network)
 static char *format_common(const struct network *network, const struct firewall_plan *plan)
 {
     struct buf text = {0};
+    struct buf acls = {0};
+    const struct acl_target target = find_acls(network, &acls);
     if (has_forwards(network)) {
         forward_hooks(network->name, overlay_of(plan), &text);
     }
+    inbound__add_chain(network, &target, &text);
     buf_puts(&text, plan->inet.len > 0 ? plan->inet.data : "");
-    add_acls(network, &text); /* last, where the kernel also lists those that a patch adds */
+    acl_chains(&target, &text); /* last, where the kernel also lists those that a patch adds */
+    buf_free(&acls);
     return buf_take(&text);
 }
 
@@ -230,11 +233,11 @@ static int apply_inet_table(const struct network *network, const struct firewall
 static int apply_bridge_table(const struct network *network, const struct firewall_plan *plan, struct error *err)
 {
     struct firewall *firewall = network->firewall;
-    if (plan->bridge.len == 0 || str_eq(firewall->bridge, plan->bridge.data)) {
+    if (plan->bridge.len == 0 ? firewall->bridge == NULL : str_eq(firewall->bridge, plan->bridge.data)) {
         return STATUS_OK;
     }
     free(firewall->bridge);
-    firewall->bridge = xstrdup(plan->bridge.data);
+    firewall->bridge = plan->bridge.len > 0 ? xstrdup(plan->bridge.data) : NULL;
     return nft__replace_table((struct nft_table){"bridge", network->name}, firewall->bridge, err);
 }
 
@@ -244,6 +247,7 @@ int firewall__apply(const struct network *network, json_t *forwards, struct erro
     if (!network->driver->plan_firewall(network, &plan)) {
         return STATUS_OK;
     }
+    inbound__add_bridge_chain(network, &plan.bridge);
     int status = apply_inet_table(network, &plan, forwards, err);
     if (status == STATUS_OK) {
         status = apply_bridge_table(network, &plan, err);
@@ -265,8 +269,14 @@ int firewall__remove(const struct network *network, struct error *err)
     if (nft__replace_table((struct nft_table){"inet", network->name}, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return network->driver->spans_cluster ? nft__replace_table((struct nft_table){"bridge", network->name}, NULL, err)
-                                          : STATUS_OK;
+    /* A standard bridge seldom has this table, and needs no kernel that supports it. */
+    const struct nft_table bridge = {"bridge", network->name};
+    size_t count = 0;
+    if (!network->driver->spans_cluster &&
+        (nft__count_rules(bridge, &count, ERROR_IGNORED) != STATUS_OK || count == 0)) {
+        return STATUS_OK;
+    }
+    return nft__replace_table(bridge, NULL, err);
 }
 
 /* ---- losses ---- */
