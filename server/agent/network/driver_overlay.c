@@ -461,6 +461,16 @@ static int delete_tunnel(const struct network *network, struct error *err)
     return link__delete(name, err);
 }
 
+/* The firewall and the IPsec policies are in place for as long as a tunnel can carry a packet. */
+static int guard_tunnel(const struct network *network, struct error *err)
+{
+    if (delete_tunnels_of_other_vnis(network, err) != STATUS_OK || delete_outdated_tunnel(network, err) != STATUS_OK ||
+        bridge__make_link(network, err) != STATUS_OK || firewall__apply(network, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return overlay__apply_encryption(network, err);
+}
+
 static int apply_overlay(struct network *now, const struct network *before, struct error *err)
 {
     if (now->driver_state == NULL) {
@@ -482,10 +492,7 @@ static int apply_overlay(struct network *now, const struct network *before, stru
         dns__stop(now); /* It watches directories that no longer exist. */
     }
     choose_own_addresses(now);
-    /* The firewall and the IPsec policies are in place for as long as a tunnel can carry a packet. */
-    if (choose_mtu(now, err) != STATUS_OK || delete_tunnels_of_other_vnis(now, err) != STATUS_OK ||
-        delete_outdated_tunnel(now, err) != STATUS_OK || bridge__make_link(now, err) != STATUS_OK ||
-        firewall__apply(now, NULL, err) != STATUS_OK || overlay__apply_encryption(now, err) != STATUS_OK ||
+    if (choose_mtu(now, err) != STATUS_OK || guard_tunnel(now, err) != STATUS_OK ||
         apply_tunnel(now, err) != STATUS_OK || apply_addresses(now, err) != STATUS_OK ||
         bridge__apply_routes(now, err) != STATUS_OK || overlay__reconcile_nics(now, err) != STATUS_OK) {
         return (int)err->code;
@@ -510,25 +517,21 @@ static bool has_its_links(const struct network *network)
            (*state->own->tunnel_address == '\0' || tool__interface(tunnel));
 }
 
-int overlay__set_topology(struct network *network, const OverlayTopology *topology, struct error *err)
+static int save_topology(const struct network *network, struct error *err)
 {
     struct overlay_state *state = network->driver_state;
-    if (check_topology(topology, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const bool same_members = state->topology != NULL && has_same_members(state->topology, topology);
-    if (!same_members || state->topology->wire_mtu != topology->wire_mtu) {
-        struct buf text = {0};
-        char *path = xasprintf("%s/overlay.json", network->dir);
-        codec_to_json(&topology->base, &text);
-        const int status = file_write_atomic(path, text.data, text.len, 0600, err);
-        buf_free(&text);
-        free(path);
-        if (status != STATUS_OK) {
-            return status;
-        }
-        keep_topology(state, topology);
-    }
+    struct buf text = {0};
+    char *path = xasprintf("%s/overlay.json", network->dir);
+    codec_to_json(&state->topology->base, &text);
+    const int status = file_write_atomic(path, text.data, text.len, 0600, err);
+    state->unsaved = status != STATUS_OK;
+    buf_free(&text);
+    free(path);
+    return status;
+}
+
+static int apply_topology(struct network *network, bool same_members, struct error *err)
+{
     char mtu[sizeof network->automatic_mtu];
     memcpy(mtu, network->automatic_mtu, sizeof mtu);
     if (same_members && has_its_links(network) && choose_mtu(network, ERROR_IGNORED) == STATUS_OK &&
@@ -537,7 +540,33 @@ int overlay__set_topology(struct network *network, const OverlayTopology *topolo
                                                                   : (int)err->code;
     }
     network->up = apply_overlay(network, network, err) == STATUS_OK;
+    if (!network->up && !same_members) {
+        guard_tunnel(network, ERROR_IGNORED); /* The first error is reported, and the repair repeats both. */
+    }
     return network->up ? STATUS_OK : (int)err->code;
+}
+
+/* A former member is shut out even if the disk is full, or the rest of the overlay cannot be set up. */
+int overlay__set_topology(struct network *network, const OverlayTopology *topology, struct error *err)
+{
+    struct overlay_state *state = network->driver_state;
+    if (check_topology(topology, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool same_members = state->topology != NULL && has_same_members(state->topology, topology);
+    if (!same_members || state->topology->wire_mtu != topology->wire_mtu) {
+        keep_topology(state, topology);
+        state->unsaved = true;
+    }
+    struct error saving = ERROR_INIT;
+    const int saved = state->unsaved ? save_topology(network, &saving) : STATUS_OK;
+    if (apply_topology(network, same_members, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (saved != STATUS_OK) {
+        *err = saving;
+    }
+    return saved;
 }
 
 static int remove_overlay(struct network *network, struct error *err)

@@ -1,5 +1,6 @@
 """An overlay across three members, checked with the packets that pass between the namespaces of this test."""
 import ipaddress
+import os
 import socket
 import struct
 import subprocess
@@ -183,6 +184,30 @@ def check_tunnel_port(cluster, c1, c2):
     rest.delete("/1.0/instances/plain")
 
 
+def check_changing_members(cluster, c1):
+    """An instance cannot use its member's address towards a host that is about to join. A member's former address is
+    shut out even by a member that cannot store the change."""
+    first, third, vni = cluster[1], cluster[3], tunnel(cluster[1]).id
+    with listening(cluster.outside, 4800) as joining, c1.socket(socket.SOCK_DGRAM, OUTSIDE) as sender:
+        for number in (vni, vni ^ 1):
+            sender.sendto(encapsulate(number, c1, b""), (OUTSIDE, 4800))
+        assert joining.recv(1500) == encapsulate(vni ^ 1, c1, b"")
+    stored = f"{first.dir}/networks/{NAME}/overlay.json"
+    os.remove(stored)
+    os.mkdir(stored)
+    third.covey("network", "set", NAME, "--target", third.name, "overlay.address=10.78.0.3", check=False)
+    wait_until(lambda: "10.78.0.3" in destinations(first), SECONDS, "the new address")
+    with listening(c1) as server:
+        for source in (third.host, "10.78.0.3"):
+            with host(third).socket(socket.SOCK_DGRAM, source) as sender:
+                sender.bind((source, 0))
+                sender.sendto(encapsulate(vni, c1, source.encode()), (first.host, 4789))
+        assert server.recv(64) == b"10.78.0.3"
+    os.rmdir(stored)
+    wait_until(lambda: os.path.isfile(stored), SECONDS, "the stored members")
+    third.covey("network", "unset", NAME, "--target", third.name, "overlay.address")
+
+
 def check_duplicates(cluster, c1):
     """A copy with the same fixed address or name is created, and refused at its start."""
     member = cluster[1]
@@ -298,6 +323,7 @@ def overlay_carries_traffic():
     check_services_stay_local(cluster, c1, c2)
     check_forwards_and_acls(cluster, c1, c2)
     check_tunnel_port(cluster, c1, c2)
+    check_changing_members(cluster, c1)
     check_duplicates(cluster, c1)
     check_added_nics(cluster, c1, c2)
     check_moves(cluster, c2, c3)

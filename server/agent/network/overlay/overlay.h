@@ -37,6 +37,7 @@ struct overlay_state {
     const OverlayTopology *topology; /* NULL until the leader has sent it */
     const OverlayMember *own;        /* this member in the topology */
     int64_t wire_mtu;                /* 0 if this member has no tunnel */
+    bool unsaved;                    /* the file lacks this topology */
     bool has_addresses;              /* the bridge has been set up, so dnsmasq can listen on it */
 
     bool has_nics; /* `nics` is complete as of `serial` */

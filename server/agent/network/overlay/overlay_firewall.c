@@ -1,5 +1,6 @@
 /* The nftables rules that an overlay needs in addition to those of a bridge; see overlay.h. */
 #include "overlay.h"
+#include "server/agent/network/firewall/inbound.h"
 #include "server/agent/system/link.h"
 
 #include <stdcountof.h>
@@ -37,7 +38,8 @@ bool overlay__has_dropped_strays(const struct network *network)
 }
 
 /* VXLAN authenticates nobody, so this member accepts the overlay's packets only from its peers. It also forwards
- * nothing to their tunnel port, because NAT would give it this member's address. */
+ * nothing to their tunnel port, because NAT would give it this member's address. Nor does it forward the overlay's
+ * header elsewhere: a member whose address or port it has not learned yet already trusts that address. */
 static void add_tunnel_chains(const struct network *network, struct buf *out)
 {
     const struct overlay_state *state = network->driver_state;
@@ -64,12 +66,16 @@ static void add_tunnel_chains(const struct network *network, struct buf *out)
                "  chain tunnel_input {\n    type filter hook input priority filter; policy accept;\n"
                "    udp dport %lld @th,96,24 %lld jump tunnel_packets\n  }\n",
                port, (long long)overlay__number(network, "overlay.id"));
+    buf_printf(out,
+               "  chain tunnel_forward {\n    type filter hook forward priority filter; policy accept;\n"
+               "    meta l4proto udp @th,64,32 0x08000000 @th,96,24 %lld ",
+               (long long)overlay__number(network, "overlay.id"));
+    inbound__add_leaving_match(out);
+    buf_puts(out, " drop\n");
     if (peers.len > 0) {
-        buf_printf(out,
-                   "  chain tunnel_forward {\n    type filter hook forward priority filter; policy accept;\n"
-                   "    udp dport %lld %s daddr { %s } drop\n  }\n",
-                   port, ip, peers.data);
+        buf_printf(out, "    udp dport %lld %s daddr { %s } drop\n", port, ip, peers.data);
     }
+    buf_puts(out, "  }\n");
     buf_free(&peers);
 }
 
