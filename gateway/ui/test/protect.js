@@ -22,9 +22,32 @@ import {
   sees,
 } from "./support.js";
 
+/** The instance's member is online, so nobody has to confirm that its host is off. */
+async function promotion(page) {
+  const dialog = page.locator("dialog");
+  const { location } = await api("/instances/db");
+  await follow(page, "Replicas");
+  await button(page, "Promote replica").click();
+  await sees(dialog, `${location} is online, and first stops the instance by force`);
+  await sees(dialog, "All changes since then would be lost");
+  assert.doesNotMatch(await dialog.innerText(), /last heard|host-is-off/);
+  assert.equal(await dialog.getByRole("checkbox").count(), 0);
+  await screenshot(page, "promote-online");
+  await fillDialog(page);
+  await closed(page);
+  const promoted = await api("/instances/db");
+  assert.deepEqual([promoted.status, promoted.location === location], ["Running", false]);
+  assert.equal((await api("/instances/db-lost")).location, location);
+  acceptFailedRequests(/\/instances\/db-lost\?/); // the deletion overtakes a refresh
+  await host("covey", "node1", "delete", "db-lost");
+  await host("covey", "node1", "storage", "volume", "delete", "default", "data-lost");
+  await host("covey", "node1", "cluster", "wait");
+  await follow(page, "Summary");
+}
+
 async function protection(page) {
   const dialog = page.locator("dialog");
-  acceptFailedRequests(/\/protection\?project=default$/); // the preview without failover and backups
+  acceptFailedRequests(/\/protection\?project=default$/); // the previews that are refused
   await follow(page, "Instances");
   await field(page, "Select all").check();
   await button(page, "Protect").click();
@@ -34,18 +57,25 @@ async function protection(page) {
   await fill(dialog, { "Replicas for failover": "(none)", Backups: "(none)" });
   await sees(dialog, "nothing to set up");
   assert(await button(dialog, "Protect").isDisabled());
-  await fillDialog(page, { "Replicas for failover": "1", Backups: "@hourly", "Backups to keep": "24" });
+  await fill(dialog, { "Replicas for failover": "1", "Updates of the replicas": "15" });
+  await sees(dialog, "A loss of less than a minute needs btrfs, ZFS or XFS");
+  await fill(dialog, { "Updates of the replicas": "900" });
+  await sees(dialog, "within 15 min of a change");
+  await screenshot(page, "protect-loss");
+  await fillDialog(page, { Backups: "@hourly", "Backups to keep": "24" });
   await sees(field(dialog, "db"), "It would fail over after about 60 s");
   await sees(field(dialog, "web"), "Its backup in offsite");
   await screenshot(page, "protect-result");
   await closeDialog(page);
   const { config } = await api("/instances/db");
   assert.deepEqual([config["replica.members"], config["backups.keep"]], ["1", "24"]);
+  assert.equal(config["replica.schedule"], "@within 900s");
   assert.deepEqual((await api("/instances/db/replicas"))[0].volumes, ["default/data"]);
 
   await follow(page, "db");
   await sees(field(page, "Protection"), "Backups are scheduled every hour");
   await screenshot(page, "protect-summary");
+  await promotion(page);
   await button(page, "Unprotect").click();
   await sees(dialog, "Its replicas are deleted");
   await screenshot(page, "protect-undo");
