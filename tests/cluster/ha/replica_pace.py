@@ -2,11 +2,16 @@
 import json
 import mmap
 import pathlib
+import re
+import secrets
+import subprocess
 import time
 
+import machines
 from harness import Cluster, Member, main, test, volumes_in, wait_until
+from leftovers import power_off
 from moving import create_pool
-from replicated import SECONDS, create, fails, problems, replicas, shell, start_cluster
+from replicated import HEALING, SECONDS, create, fails, locations, problems, replicas, shell, start_cluster
 
 NOT_CHEAP = "btrfs, ZFS or XFS"
 ROUTINE = "@routine"
@@ -127,6 +132,67 @@ def commands_work_between_frequent_updates() -> None:
     assert "only on request" in host_loss(home)["summary"]
 
 
+@test(600, cost="long")
+def slow_link_slows_updates_and_is_reported() -> None:
+    cluster, home = start_protected("xfs")
+    change_mib, link_mbit = 4, 16
+    sending_seconds = 2 * change_mib * 8 // link_mbit  # at least, for two replicas
+    subprocess.run(f"tc qdisc add dev lo root tbf rate {link_mbit}mbit burst 256kb latency 50ms".split(), check=True)
+    home.covey("exec", "db", "--", "setsid", "sh", "-c",
+               f"while dd if=/dev/urandom of=/table bs=1M count={change_mib} conv=notrunc; do sleep 1; done "
+               "</dev/null >/dev/null 2>&1 &")
+
+    def reported_seconds() -> int:
+        found = re.findall(r"lose up to (\d+) s of its changes instead of 5 s", " ".join(problems(home, "replica")))
+        return int(found[0]) if found else 0
+    # A change waits for the update that has just missed it, for a rest that is as long, and for its own update.
+    wait_until(lambda: reported_seconds() >= 3 * sending_seconds, 3 * SECONDS, "the doctor's report", every=1)
+    assert "do not keep up" in " ".join(home.covey("doctor", check=False).stdout.split())
+    shown = " ".join(home.covey("info", "db").stdout.split())
+    amount, unit = re.findall(r"within 5 s of a change, but that has lately taken up to (\d+) (s|min)", shown)[0]
+    assert unit == "min" or int(amount) >= 3 * sending_seconds, shown
+    shell(home, "db", "echo late >/file")
+    await_copy(cluster[2], "late")
+
+    subprocess.run("tc qdisc del dev lo root".split(), check=True)
+    home.covey("restart", "--force", "db")
+    wait_until(lambda: not problems(home, "replica"), 2 * SECONDS, "the end of the report", every=1)
+
+
+def has_on_disk(holder: Member, text: str) -> bool:
+    try:
+        for root in roots(holder):
+            with (root / "rootfs/root.img").open("rb") as file, \
+                    mmap.mmap(file.fileno(), 0, prot=mmap.PROT_READ) as disk:
+                if disk.find(text.encode()) >= 0:
+                    return True
+    except FileNotFoundError:  # an update has replaced it
+        pass
+    return False
+
+
+@test(900, cost="long", needs="machine")
+def short_loss_of_a_machine() -> None:
+    cluster = start_cluster({})
+    holder, home = cluster[2], cluster[3]
+    machines.prepare(cluster)
+    create_pool(cluster, "fast", "xfs", "1GiB")
+    machines.launch(home, "db", "--target", home.name, "--storage", "fast", "-d", "root,size=256MiB")
+    assert "within 5 s of a change" in protect(home, "db")
+    words, began = [secrets.token_hex() for _ in range(5)], time.monotonic()
+    for word in words:
+        machines.shell(home, "db", f"echo {word} >>/file; sync")
+        wait_until(lambda: has_on_disk(holder, word), SECONDS, f"a replica with {word}", every=1)
+    assert 2 + (time.monotonic() - began) // 60 < len(words), "the changes have only arrived with each minute"
+    assert holder.covey("replica", "verify", "db", seconds=SECONDS).stdout.count(": equal\n") == 2
+
+    holder.covey("config", "set", *(f"{key}={value}" for key, value in HEALING.items()))
+    power_off(home)
+    wait_until(lambda: locations(holder, "Running").get("db", home.name) != home.name, 2 * SECONDS, "the failover")
+    machines.wait_for_agent(holder, "db")
+    assert machines.shell(holder, "db", "cat /file").split() == words
+
+
 @test(400, cost="slow")
 def short_loss_needs_a_pool_with_differences() -> None:
     home = start_cluster({})[3]
@@ -134,8 +200,10 @@ def short_loss_needs_a_pool_with_differences() -> None:
     command = ("protect", "db", "--no-backups", "--yes")
     fails(home, NOT_CHEAP, *command, "--max-loss", "5s")
     fails(home, NOT_CHEAP, *command, "--replica-schedule", "@within 59s")
-    fails(home, "max_loss: must be between 5 and 86400", *command, "--max-loss", "4s")
-    fails(home, "cannot be combined", *command, "--max-loss", "5min", "--replica-schedule", "@hourly")
+    fails(home, "--max-loss: must be between 5 and 86400", *command, "--max-loss", "4s")
+    fails(home, "--max-loss: cannot be combined with --replica-schedule", *command, "--max-loss", "5min",
+          "--replica-schedule", "@hourly")
+    assert "within 90 s of a change" in home.covey(*command, "--max-loss", "1m30s", "--dry-run").stdout
     fails(home, "from 5s to 24h", "config", "set", "db", "replica.schedule=@within 1s")
     assert not replicas(home, "db")
 
