@@ -120,6 +120,7 @@ def describe(path: pathlib.Path) -> object:
     if path.is_symlink():
         return path.readlink(), info.st_uid
     attributes = {name: os.getxattr(path, name) for name in os.listxattr(path)}
+    attributes.pop("trusted.SGI_ACL_FILE", None)  # XFS shows the ACL under this name too
     data = path.is_dir() or (content(path), info.st_nlink)
     return data, info.st_mode, info.st_uid, info.st_gid, info.st_mtime_ns, attributes
 
