@@ -205,7 +205,7 @@ def pool_that_hangs_causes_a_failover_of_what_can_be_stopped() -> None:
         pool_problem(leader, f"cannot fail over, because {home.name} could not stop it", "pool-write")
         report = doctor(leader)
         assert f"cut the power of {home.name}" in report and "promote writer" not in report, report
-        assert "from volume files-lost; if that fails" in report and "volume file pull" not in report, report
+        assert "you need from volume files-lost" in report and "volume file pull" not in report, report
         assert locations(home)["writer"] == home.name and "writer-lost" not in locations(home)
         assert pid_of(leader, "web") == pids["web"] and shell(leader, "web", "cat /note") == "unsent"
         leader.covey("replica", "update", "web")
