@@ -9,6 +9,7 @@ from typing import NamedTuple
 WRITE_BYTES = 16 << 10
 FIRST_OFFSET = 1 << 20
 MACHINE_DISK_MIB = 22
+HALTING_BOOT_SECTOR = bytes.fromhex("faf4ebfd").ljust(510, b"\0") + bytes.fromhex("55aa")  # cli, hlt, jump back
 CHECK_SECONDS = 30  # a copy can change between its listing and its reading
 
 PLACE = "JOIN storage_pools p ON p.id = d.storage_pool_id JOIN nodes n ON n.id = d.node_id"
@@ -98,6 +99,12 @@ class Ledger:
 
     def present_writes(self, disk):
         return self.read(self.path_of(self.find(disk)))
+
+    def write_boot_sector(self, machine):
+        """Without one, the firmware would keep a CPU busy while it tries to boot from the network."""
+        with (self.path_of(self.find(machine)) / "root.img").open("r+b", buffering=0) as file:
+            file.write(HALTING_BOOT_SECTOR)
+            os.fsync(file)
 
     def write(self, disk):
         """Raises an error if the write is not acknowledged. The drill takes the place of a machine's guest."""

@@ -123,6 +123,9 @@ class World(Session):
             "source": source, "type": "virtual-machine" if one.machine else "container"})
         if one.running:
             self.request("PUT", one.url("/state"), {"action": "start"})
+        if one.machine:  # Its disk may be mounted only while it runs.
+            self.ledger.write_boot_sector(one)
+            self.request("PUT", one.url("/state"), {"action": "restart", "force": True})
 
     def create_backup(self, one):
         with self.ledger.backing_up(one.disks if isinstance(one, Instance) else [one]):
