@@ -107,7 +107,7 @@ if(COVEY_SANITIZE)
   else()
     target_compile_options(covey_flags INTERFACE -Wno-sign-compare) # clang looks into the macros of <linux/netlink.h>
   endif()
-  add_compile_options(-fsanitize=${COVEY_SANITIZE} -fno-omit-frame-pointer -g)
+  add_compile_options(-fsanitize=${COVEY_SANITIZE} -fno-omit-frame-pointer)
   add_link_options(-fsanitize=${COVEY_SANITIZE})
 endif()
 
