@@ -69,7 +69,7 @@ def age(shard):
 
 def steps(shard):
     section = suites.shards()[shard]
-    return ([f"tests/run --shard {shard}"] if section.takes else []) + section.commands
+    return ([f"tests/run --shard {shard}"] if section.takes or section.suite else []) + section.commands
 
 
 @dataclasses.dataclass

@@ -36,7 +36,7 @@ VM_SHARD_JOBS = 2
 
 def is_selected(test, options):
     if options.ci:
-        return suites.ci_share(test) in (suites.ALWAYS, options.ci)
+        return options.ci in suites.ci_shares(test)
     if options.shard:
         return suites.shard_of(test) == options.shard
     if options.suite == "quick":
@@ -74,9 +74,9 @@ def describe_places(test):
     world = suites.world_of(test.name)
     if world and not suites.is_in_world(world, dataclasses.replace(test, name=without_world(test.name))):
         return f"tests/run {test.name}, because tests/suites/worlds/{world} omits it; CI: never; shard: none"
-    suite, share, shard = suites.suite_of(test), suites.ci_share(test), suites.shard_of(test)
+    suite, shares, shard = suites.suite_of(test), suites.ci_shares(test), suites.shard_of(test)
     command = f"tests/run --{suite}" if suite else f"tests/run --world {world}"
-    runs = {suites.ALWAYS: "every run", None: "never"}.get(share, f"share {share}")
+    runs = {suites.SHARES: "every run", (): "never"}.get(shares, f"share {', '.join(map(str, shares))}")
     return f"{'tests/run' if suites.is_quick(test) else command}; CI: {runs}; shard: {shard or 'none'}"
 
 

@@ -42,9 +42,9 @@ TRAITS = {"quick": {"cost": "quick"}, "usual": {}, "moved": {"cost": "costly"}, 
           "heavy": {"cost": "long", "needs": "weight"}, **{name: {"cost": "long"} for name in LONG},
           "long_0": {"cost": "long", "every_ci_run": True}}
 SUITES = {
-    "allowed-skips": "", "passed": "heavy - -\nordinary - -\nothers - -\n",
-    "shards": "[heavy]\nneeds weight\n$ tests/soak/run 5\n[ordinary]\nneeds nothing\n[others]\nneeds kernel\n"
-              + "".join(f"world {world}\n" for world in WORLDS),
+    "allowed-skips": "", "passed": "heavy - -\nmain - -\nordinary - -\nothers - -\n",
+    "shards": "[heavy]\nneeds weight\n$ tests/soak/run 5\n[main]\nsuite main\n[ordinary]\nneeds nothing\n"
+              "[others]\nneeds kernel\n" + "".join(f"world {world}\n" for world in WORLDS),
     **{f"worlds/{world}": "ci cluster/quick\nall cluster/heavy\n" for world in WORLDS}}
 
 
@@ -113,7 +113,7 @@ class Tree:
         return re.search(rf"^{shard} +\S+ \d+ ?(.*)", (self.path / "tests/suites/passed").read_text("utf-8"), re.M)[1]
 
     def share(self, **variables):
-        return int(re.match(r"share (\d) of 8", self.run(".ci/run --list", **variables))[1])
+        return int(re.match(r"share (\d+) of 12", self.run(".ci/run --list", **variables))[1])
 
 
 @test(300)
@@ -130,7 +130,7 @@ def runner_selects_suites():
                              ("cluster/h cluster/long_1$", ["cluster/heavy", "cluster/long_1"]),
                              ("--world names", ["names/cluster/heavy", "names/cluster/quick"])):
         assert tree.run(f"tests/run {arguments} --list").split() == names and tree.ran == [], arguments
-    for arguments in "--ci 9", "--ci", "--shard none", "--release none", "--main --slow", "--world":
+    for arguments in "--ci 13", "--ci", "--shard none", "--release none", "--main --slow", "--world":
         tree.run(f"tests/run {arguments}", status=2)
         assert tree.ran == [], arguments
     for arguments in "--main cluster/slow", "--main cluster/usual cluster/slow --list", "--shard heavy cluster/usual":
@@ -146,7 +146,7 @@ def runner_explains_where_a_test_runs():
                          "  runs in   tests/run --long; CI: never; shard: heavy",
                          "  repeats   tests/run --world asan; CI: never; shard: others (tests/suites/worlds/asan)"]
     assert lines[-1] == "  runs in   tests/run --long; CI: every run; shard: none", lines
-    share = re.search(r"--slow; CI: share (\d); shard: ordinary", tree.run("tests/run --explain cluster/slow"))[1]
+    share = re.search(r"--slow; CI: share (\d+); shard: ordinary", tree.run("tests/run --explain cluster/slow"))[1]
     assert "cluster/slow" in tree.run(f"tests/run --ci {share} --list").split() and tree.ran == []
     assert "omits it; CI: never; shard: none" in tree.run("tests/run --explain names/cluster/slow")
     tree.write("tests/cluster/typo.py", scenarios({"typo": {"cost": "long", "needs": "wieght"}}))
@@ -154,28 +154,30 @@ def runner_explains_where_a_test_runs():
     assert "no test has a name" in tree.run("tests/run --explain cluster/missing", status=1)
 
 
-@test(600, cost="long")
+@test(900, cost="long")
 def ci_rotates_through_all_shares():
     tree, ran = Tree(), {}
-    for number in range(8):  # eight commits between two runs would keep a share that followed their number
-        for step in range(8):
+    for number in range(12):  # twelve commits between two runs would keep a share that followed their number
+        for step in range(12):
             tree.commit(f"file-{number}-{step}")
         output = tree.run(".ci/run")
-        share = int(re.search(r"^share .*: \.ci/run --share (\d)\n\d+ passed, 0 failed\n\Z", output, re.MULTILINE)[1])
+        share = int(re.search(r"^share .*: \.ci/run --share (\d+)\n\d+ passed, 0 failed\n\Z", output, re.MULTILINE)[1])
         ran[share] = tree.scenarios_ran()
         assert tree.ran.count("lint tidy") == tree.ran.count("lint format") == 1, tree.ran
         assert ("build asan -DCOVEY_WERROR=ON" in tree.ran) == (share == 1), tree.ran
         assert "build release" not in tree.ran, "warnings are errors from the first build on"
-    every_time, in_turns = ["quick", "usual", "long_0"], ["moved", "slow", *LONG[1:]]
+    every_time, in_turns = ["quick", "long_0"], ["moved", "slow", *LONG[1:]]
     in_turns += [f"{world}/quick" for world in WORLDS]
-    assert sorted(sum(ran.values(), [])) == sorted(every_time * 8 + in_turns), ran
+    with_usual = sorted(share for share, names in ran.items() if "usual" in names)
+    assert with_usual in ([2, 4, 6, 8, 10, 12], [3, 5, 7, 9, 11]), ran
+    assert sorted(sum(ran.values(), [])) == sorted(every_time * 12 + ["usual"] * len(with_usual) + in_turns), ran
     assert tree.share() == share, "a commit keeps its share"
-    assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 15)} == set(range(1, 9))
+    assert {tree.share(COVEY_CI_RUN=str(number)) for number in range(7, 19)} == set(range(1, 13))
 
     tree.commit("broken")
     failing = tree.share()
-    tree.write("build/exit-usual", "1")
-    assert re.search(r"^failed: cluster/usual\n\d+ passed, 1 failed\n\Z", tree.run(".ci/run", status=1), re.MULTILINE)
+    tree.write("build/exit-long_0", "1")
+    assert re.search(r"^failed: cluster/long_0\n\d+ passed, 1 failed\n\Z", tree.run(".ci/run", status=1), re.MULTILINE)
     tree.commit("another")
     assert tree.share() == failing != share, "a share is repeated until it passes"
 
@@ -183,7 +185,7 @@ def ci_rotates_through_all_shares():
 @test(300, cost="long")
 def ci_counts_every_failure():
     tree = Tree()
-    tree.write("build/exit-usual", "77")
+    tree.write("build/exit-long_0", "77")
     assert tree.run(".ci/run --share 3").endswith(" passed, 0 failed, 1 skipped\n")
     tree.write("build/bin/micromamba", "")
     assert tree.run(".ci/run --share 3", status=1).endswith(" passed, 1 failed\n")
@@ -198,16 +200,16 @@ def release_shards_record_their_passes():
     first = tree.git("rev-parse", "--short=12", "HEAD")
     tree.write("build/exit-long_3", "77")
     output = tree.run("tests/run --release", status=1)
-    assert output.endswith("failed: ordinary: tests/run --shard ordinary\n2 passed, 1 failed\n"), output
+    assert output.endswith("failed: ordinary: tests/run --shard ordinary\n3 passed, 1 failed\n"), output
     repeats = [f"{world}/{name}" for world in WORLDS for name in ("quick", "heavy")]
-    assert tree.scenarios_ran() == sorted(["heavy", "moved", "slow", "in_vm", *LONG[1:], *repeats]), tree.ran
-    assert "run 5" in tree.ran and tree.passes() == {"heavy": first, "ordinary": "-", "others": first}
+    assert tree.scenarios_ran() == sorted(["heavy", "usual", "moved", "slow", "in_vm", *LONG[1:], *repeats]), tree.ran
+    assert "run 5" in tree.ran and tree.passes() == {"heavy": first, "main": first, "ordinary": "-", "others": first}
 
     (tree.path / "build/exit-long_3").unlink()
     second = tree.commit()  # of the record alone
-    assert tree.run("tests/run --release").endswith("\n3 passed, 0 failed\n")
-    assert tree.scenarios_ran() == sorted(["moved", "slow", *LONG[1:]]), tree.ran
-    recorded = {"heavy": first, "ordinary": second, "others": first}
+    assert tree.run("tests/run --release").endswith("\n4 passed, 0 failed\n")
+    assert tree.scenarios_ran() == sorted(["slow", *LONG[1:]]), tree.ran
+    recorded = {"heavy": first, "main": first, "ordinary": second, "others": first}
     assert tree.passes() == recorded
     assert tree.remarks("ordinary") == "passed only when repeated: cluster/long_3" and tree.remarks("heavy") == ""
 
@@ -237,7 +239,7 @@ def release_shards_resume():
     second = tree.commit("fix")
     tree.run("tests/run --release --resume ordinary heavy")
     assert tree.scenarios_ran() == ["heavy", "long_3"] and "run 5" not in tree.ran, tree.ran
-    assert tree.passes() == {"heavy": second, "ordinary": second, "others": "-"}
+    assert tree.passes() == {"heavy": second, "main": "-", "ordinary": second, "others": "-"}
     assert tree.remarks("ordinary") == f"began on {first}; passed after a change: cluster/long_3"
     tree.run("tests/run --release --resume heavy")
     assert "run 5" in tree.ran and tree.remarks("heavy") == "", "a pass leaves nothing to resume"

@@ -86,7 +86,7 @@ def lint_tests(build):
     """Linters only compute, so they run in the background, on the CPU time that scenarios leave."""
     return [Test(f"lint/{part}", LINT_SECONDS, [os.path.join(TESTS, "lint"), part, build], TESTS, environment(),
                  background=True, group="lint", source="tests/lib/discovery.py",
-                 traits=Traits("slow", every_ci_run=True) if part in SLOW_LINTERS else Traits())
+                 traits=Traits("slow" if part in SLOW_LINTERS else "usual", every_ci_run=True))
             for part in LINTERS]
 
 

@@ -13,16 +13,15 @@ DIRECTORY = pathlib.Path(__file__).resolve().parents[1] / "suites"
 OWN_BUILDS = ("debian13", "asan", "tsan")
 WORLDS = tuple(sorted(path.name for path in (DIRECTORY / "worlds").iterdir()))
 SUITE_OF_COST = {"quick": "main", "usual": "main", "costly": "main", "slow": "slow", "long": "long"}
-COSTS_OF_EVERY_RUN = ("quick", "usual")
+COSTS_WITHOUT_NEEDS = ("quick", "usual")
 KERNEL = "kernel"  # begins the needs of the tests in virtual machines
 
-ALWAYS = "always"
-SHARES = (1, 2, 3, 4, 5, 6, 7, 8)
+SHARES = tuple(range(1, 13))
 # Each of these parts needs another build or kernel, so only one share has it.
 SHARE_OF_PART = {"asan": 1, "debian13": 2, "tsan": 3, "vm": 4}
-# The rotating tests are spread over these slots. Shares 1 to 4 get fewer, because they have one of the parts.
-SLOTS = (1, 1, 3, 2, 2, 5, 3, 3, 3, 5, 5, 4, 4, 4, 4, 5,
-         5, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 8, 8, 8, 8, 8)
+# A checksum of a test's name selects one of these groups of shares. The part asan leaves no time for either kind.
+TURNS_OF_USUAL_TESTS = (SHARES[1::2], SHARES[2::2])
+TURNS_OF_COSTLIER_TESTS = tuple((share,) for share in SHARES if share not in SHARE_OF_PART.values())
 
 
 @dataclasses.dataclass(frozen=True)
@@ -38,7 +37,7 @@ class Traits:
         needs = sorted({need for shard in shards().values() for _, need in shard.takes if need})
         if self.needs is not None and self.needs not in needs:
             raise ValueError(f"needs must be one of {', '.join(needs)} (tests/suites/shards), not {self.needs!r}")
-        if self.needs and self.cost in COSTS_OF_EVERY_RUN:
+        if self.needs and self.cost in COSTS_WITHOUT_NEEDS:
             raise ValueError(f"a test that needs {self.needs!r} must declare a higher cost than {self.cost!r}")
 
 
@@ -47,6 +46,7 @@ class Shard:
     """A section of suites/shards."""
     takes: list = dataclasses.field(default_factory=list)  # pairs of a world and a need, each of which may be None
     commands: list = dataclasses.field(default_factory=list)
+    suite: str | None = None  # whose tests without a need it takes before any other shard
 
 
 @functools.cache
@@ -66,12 +66,14 @@ def shards():
             shard = found.setdefault(line[1:-1], Shard())
         elif shard and line.startswith("$ "):
             shard.commands.append(line[2:])
+        elif shard and line == "suite main":
+            shard.suite = "main"
         elif shard and len(words) == 2 * len(settings) and settings.keys() <= {"world", "needs"}:
             need = settings.get("needs")
             shard.takes.append((settings.get("world"), None if need == "nothing" else need))
         else:
-            sys.exit(f"tests/suites/shards: expected [SHARD], and below it `needs NEED`, `world WORLD` or `$ COMMAND`: "
-                     f"{line}")
+            sys.exit(f"tests/suites/shards: expected [SHARD], and below it `needs NEED`, `world WORLD`, `suite main` or "
+                     f"`$ COMMAND`: {line}")
     return found
 
 
@@ -117,20 +119,24 @@ def is_quick(test):
     return test.traits.cost == "quick" and not world_of(test.name)
 
 
-def rotating_share(test):
-    """A test keeps its share when others are added, so a new test cannot postpone an old one."""
-    return SLOTS[zlib.crc32(test.name.encode()) % len(SLOTS)]
+def turn_of(test, turns):
+    """A test keeps its turn when others are added, so a new test cannot postpone an old one."""
+    return turns[zlib.crc32(test.name.encode()) % len(turns)]
 
 
-def ci_share(test):
-    """ALWAYS, the one share of CI that runs this test, or None."""
+def ci_shares(test):
+    """The shares of CI that run this test."""
     if world := world_of(test.name):
-        return SHARE_OF_PART.get(world, rotating_share(test)) if suite_of(test) else None
-    if test.traits.every_ci_run or test.traits.cost in COSTS_OF_EVERY_RUN:
-        return ALWAYS
+        if not suite_of(test):
+            return ()
+        return (SHARE_OF_PART[world],) if world in SHARE_OF_PART else turn_of(test, TURNS_OF_COSTLIER_TESTS)
+    if test.traits.every_ci_run or is_quick(test):
+        return SHARES
+    if test.traits.cost == "usual":
+        return turn_of(test, TURNS_OF_USUAL_TESTS)
     if needs_kernel(test.traits.needs) and suite_of(test) == "slow":
-        return SHARE_OF_PART["vm"]
-    return None if test.traits.needs else rotating_share(test)
+        return (SHARE_OF_PART["vm"],)
+    return () if test.traits.needs else turn_of(test, TURNS_OF_COSTLIER_TESTS)
 
 
 def shard_that_takes(world, need):
@@ -139,8 +145,11 @@ def shard_that_takes(world, need):
 
 def shard_of(test):
     """What every run of CI includes is in no shard."""
-    if ci_share(test) == ALWAYS:
+    if ci_shares(test) == SHARES:
         return None
+    for name, shard in shards().items():
+        if not test.traits.needs and shard.suite and shard.suite == suite_of(test):
+            return name
     world = world_of(test.name)
     return shard_that_takes(world, test.traits.needs) or (shard_that_takes(world, None) if world else None)
 

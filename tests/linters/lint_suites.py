@@ -25,7 +25,7 @@ def placement_errors(tests):
         if suites.is_quick(test) and not test.name.startswith("unit/") and \
                 not names_cost((TESTS.parent / test.source).read_text(encoding="utf-8"), "quick"):
             yield f'{test.source}: plain tests/run finds {test.name} only if the file has the text cost="quick"'
-        if suites.ci_share(test) != suites.ALWAYS and suites.shard_of(test) is None:
+        if suites.ci_shares(test) != suites.SHARES and suites.shard_of(test) is None:
             world = suites.world_of(test.name)
             line = f"world {world}" if world else f"needs {test.traits.needs or 'nothing'}"
             yield f"{test.name} is in no shard, because tests/suites/shards has no line `{line}`"
