@@ -131,6 +131,7 @@ DIFFERENCES = {
     "Project limits": (LXD_ONLY, []),
     "Size of a disk": (LXD_ONLY, [r"(volume |pool volume\.)size=1Ei?B"]),
     "Restricted projects": (LXD_ONLY, []),
+    "Bridges with NAT": (OTHER_RESULT, []),
     "VXLAN port": (OTHER_RESULT, []),
     "Time zone": (OTHER_RESULT, []),
     "Default remote": (OTHER_RESULT, []),
