@@ -2,6 +2,7 @@
 import contextlib
 import os
 import pathlib
+import signal
 import subprocess
 
 from data_walk.hosts import SECONDS, capture_disk, loop_devices
@@ -43,6 +44,16 @@ class BlockHost(DrillHost):
         if pool == self.driver:
             config[NAME_KEYS[pool]] = f"{self.name}-{os.urandom(2).hex()}"
         return config
+
+    def signal_all(self, number):
+        """Returns whether the host has a process. Neither a monitor on these pools nor dmeventd bears its name."""
+        namespace, found = os.readlink(f"/proc/{self.holder.pid}/ns/net"), False
+        for path in pathlib.Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                if int(path.name) != self.holder.pid and os.readlink(path / "ns/net") == namespace:
+                    os.kill(int(path.name), number)
+                    found = True
+        return found
 
     def own_groups(self):
         """The names of the host's ZFS pools or volume groups."""
@@ -105,6 +116,11 @@ class BlockHosts(DrillHosts):
                 self[1].rest.post(f"/1.0/storage-pools?target={member.name}",
                                   {"name": pool, "driver": pool, "config": member.pool_config(pool, size_mib)})
             self.create_pool({"name": pool, "driver": pool, "config": config})
+
+    def kill_processes(self, member):
+        member.signal_all(signal.SIGSTOP)
+        super().kill_processes(member)
+        wait_until(lambda: not member.signal_all(signal.SIGKILL), SECONDS, f"the end of the processes of {member.name}")
 
     def power_off(self, member, clean=False):
         """ZFS must be exported, so it keeps its cached writes."""
