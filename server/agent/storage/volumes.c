@@ -8,6 +8,7 @@
 #include "limit_margin.h"
 #include "links.h"
 #include "machine_volume.h"
+#include "place_marks.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/fnv.h"
 #include "removal.h"
@@ -612,6 +613,9 @@ static int drop_volume(struct host *host, const char *path, bool as_spare, struc
         }
     } else if (why != ENOENT)
         status = error_errno(err, why, "Failed to remove the volume");
+    if (status == STATUS_OK) {
+        place_marks__remove(path);
+    }
     free(gone);
     return status;
 }
@@ -678,7 +682,8 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
             status = error_errno(err, errno, "Failed to remove %s", path[i]);
         free(path[i]);
     }
-    return status;
+    AUTO(free_memory) char *marks = xasprintf("%s/" PLACE_MARKS, pool);
+    return status == STATUS_OK ? dir_remove_all(marks, err) : status;
 }
 
 static int find_if_finished(void *ud, const char *folder, const char *name, struct error *err)

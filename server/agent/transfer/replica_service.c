@@ -9,6 +9,7 @@
 #include "server/agent/storage/emptiness.h"
 #include "server/agent/storage/empty_root.h"
 #include "server/agent/storage/held_volumes.h"
+#include "server/agent/storage/place_marks.h"
 #include "server/agent/storage/quiesce.h"
 #include "server/agent/storage/removal.h"
 #include "server/agent/storage/tree_size.h"
@@ -209,6 +210,38 @@ static int lend_reserve(struct rpc_call *call, const PoolSpec *request, Covey__V
     return status;
 }
 
+/* ---- places ---- */
+
+/* A volume that cannot be opened has no place. Whatever reads it next reports the cause. */
+static int read_places(struct rpc_call *call, const Covey__Internal__V1__PlacesRequest *request,
+                       Covey__Internal__V1__Places **response, struct error *err, void *ud)
+{
+    struct arena *arena = rpc_arena(call);
+    Covey__Internal__V1__Places *out = *response = arena_alloc(arena, sizeof *out);
+    covey__internal__v1__places__init(out);
+    out->n_lineages = request->n_volumes;
+    out->lineages = arena_alloc(arena, (out->n_lineages + 1) * sizeof(void *));
+    for (size_t i = 0; i < request->n_volumes; i++) {
+        AUTO(volume__close) struct opened_volume volume;
+        const bool exists = volume__open_local(ud, request->volumes[i], &volume, ERROR_IGNORED) == STATUS_OK;
+        out->lineages[i] = (char *)(exists ? place_marks__read(volume.path, request->owner, arena) : "");
+    }
+    return STATUS_OK;
+}
+
+static int write_places(struct rpc_call *call, const Covey__Internal__V1__PlacesRequest *request,
+                        Covey__V1__Empty **response, struct error *err, void *ud)
+{
+    for (size_t i = 0; i < request->n_volumes; i++) {
+        AUTO(volume__close) struct opened_volume volume;
+        if (volume__open_local(ud, request->volumes[i], &volume, err) != STATUS_OK ||
+            place_marks__write(volume.path, request->owner, request->lineage, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 /* ---- the other methods ---- */
 
 static bool is_empty_directory(const char *path)
@@ -292,6 +325,8 @@ void replica_service__bind(struct host *host)
         RPC_METHOD(Internal_ReplicaAgent, CheckSnapshotUnchanged, check_snapshot_unchanged),
         RPC_METHOD(Internal_ReplicaAgent, DetectChanges, replica_changes__detect),
         RPC_METHOD(Internal_ReplicaAgent, ExamineContents, examine_contents),
+        RPC_METHOD(Internal_ReplicaAgent, ReadPlaces, read_places),
+        RPC_METHOD(Internal_ReplicaAgent, WritePlaces, write_places),
     };
     rpc_bind("covey.internal.v1.ReplicaAgent", bindings, countof(bindings), host);
 }

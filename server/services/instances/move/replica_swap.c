@@ -10,6 +10,7 @@
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/volumes.h"
+#include "source_places.h"
 
 enum { RELEASE_MS = 5000 }; /* the instance is stopped meanwhile */
 
@@ -94,7 +95,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
     struct arena *arena = op_arena(root->op);
     struct replica *rows = NULL;
     size_t count = 0;
-    *swap = (struct replica_swap){.instance = now->id, .rest_mark = rest_mark(&now->power)};
+    *swap = (struct replica_swap){.op = root->op, .instance = now->id, .rest_mark = rest_mark(&now->power)};
     if (unsearched_check_replica(sql, now->id, root->member, err) != STATUS_OK ||
         replicas_load(sql, &filter, arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
@@ -262,8 +263,24 @@ static int check_root(const struct transfer *root, struct error *err)
                : status;
 }
 
+/* The new volumes have no places, so even a move that replaces no replica would end the evidence. */
+static int check_not_older(const struct replica_swap *swap, struct error *err)
+{
+    const char *place = NULL;
+    const int status = swap->op != NULL ? source_places_find_older(swap->op, swap->instance, &place, err) : STATUS_OK;
+    if (status != STATUS_OK || place == NULL) {
+        return status;
+    }
+    return error_set(err, STATUS_FAILED_PRECONDITION,
+                     "A disk of the instance has gone back to an older state, and a replica has writes that it lacks. "
+                     "Run \"covey replica update\" first, which keeps the replica as a -lost copy");
+}
+
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)
 {
+    if (check_not_older(swap, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (!swap->replaces) {
         return STATUS_OK;
     }

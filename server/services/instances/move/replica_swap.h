@@ -13,6 +13,7 @@
 struct volume;
 
 struct replica_swap { /* starts zeroed; its memory belongs to the operation's arena */
+    struct op *op;
     int64_t instance;
     int64_t rest_mark;       /* before the copy */
     bool replaces;           /* the destination has a replica */
@@ -30,7 +31,7 @@ int replica_swap_plan_root(struct sql *sql, struct replica_swap *swap, const str
                            const struct instance *there, struct transfer *root, struct error *err);
 void replica_swap_plan_volume(struct replica_swap *swap, const struct volume *volume, struct transfer *transfer);
 /* Before the first pass: a snapshot whose copy differs is sent instead of taken over. Fails if the move would replace
- * the last contents of a volume. Blocks. */
+ * the last contents of a volume, or if a disk has gone back to a state that is older than a replica. Blocks. */
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err);
 /* After the last pass: makes the source forget the instance, as the removal of its root would. Blocks. */
 void replica_swap_release_source(const struct replica_swap *swap);

@@ -1,0 +1,13 @@
+/* The step of a replica update (send.c) that compares the source's place with the replicas, and then advances it.
+ * Thread: the operation's; blocks. */
+#ifndef COVEY_SERVER_REPLICAS_SEND_PLACE_H
+#define COVEY_SERVER_REPLICAS_SEND_PLACE_H
+
+#include "server/services/instances/move/source_places.h"
+
+/* Call it after `sent` has been captured, and before any replica is changed. If a disk has gone back to an older state,
+ * the newer replicas become `-lost` instances, and the result is ABORTED: the update must start again. */
+int send_place_advance(struct op *op, const struct instance *instance,
+                       const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage, struct error *err);
+
+#endif
