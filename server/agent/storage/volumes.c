@@ -682,8 +682,11 @@ int volumes__remove_folders(struct host *host, const char *pool, const char *nam
             status = error_errno(err, errno, "Failed to remove %s", path[i]);
         free(path[i]);
     }
+    if (status != STATUS_OK) {
+        return status;
+    }
     AUTO(free_memory) char *marks = xasprintf("%s/" PLACE_MARKS, pool);
-    return status == STATUS_OK ? dir_remove_all(marks, err) : status;
+    return dir_remove_all(marks, err);
 }
 
 static int find_if_finished(void *ud, const char *folder, const char *name, struct error *err)
