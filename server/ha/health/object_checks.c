@@ -121,7 +121,8 @@ static void check_replicas(struct findings *findings, const struct instance_ages
     if (ages->replica_obstacle != NULL) {
         const struct replica_shortage shortage = {ages->replica_obstacle, ages->replica_fix, ages->replica_culprit};
         findings_add(findings, replicas_impossible(ages->project, ages->name, &shortage));
-    } else if (ages->replica_stale) {
+    }
+    if (ages->replica_stale && (ages->replica_obstacle == NULL || ages->replica_unix_s != 0)) {
         time_text_utc(ages->replica_unix_s, date);
         const char *cause =
             ages->replica_in_future
@@ -135,12 +136,13 @@ static void check_replicas(struct findings *findings, const struct instance_ages
                                                   .name = ages->name,
                                                   .cause = cause});
     } else if (ages->replica_lag != NULL) {
-        findings_add(findings, (struct condition){.kind = WARNING_REPLICA_STALE,
-                                                  .object = CONDITION_INSTANCE,
-                                                  .project = ages->project,
-                                                  .name = ages->name,
-                                                  .cause = ages->replica_lag,
-                                                  .fix = ages->replica_lag_fix});
+        findings_add(findings,
+                     (struct condition){.kind = WARNING_REPLICA_STALE,
+                                        .object = CONDITION_INSTANCE,
+                                        .project = ages->project,
+                                        .name = ages->name,
+                                        .cause = ages->replica_lag,
+                                        .fix = ages->replica_obstacle == NULL ? ages->replica_lag_fix : NULL});
     }
 }
 

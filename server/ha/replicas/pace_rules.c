@@ -6,6 +6,7 @@
 enum {
     MARGIN_MS = 250,
     CHECK_REST_FACTOR = 3, /* looking for changes takes at most a quarter of the time */
+    BURST_MS = 5000,       /* by which one update may be late without a report */
     RETRY_MS = 2000,
     RETRY_DOUBLINGS_MAX = 5, /* about a minute */
 };
@@ -90,5 +91,5 @@ bool pace_is_behind(const struct pace *pace, int64_t now_ms)
     for (size_t i = 0; i < PACE_TURNS; i++) {
         late += pace->loss_ms[i] > tolerated_ms;
     }
-    return pace->is_too_costly || late >= PACE_TURNS - 1 || now_ms - pace->covered_ms > tolerated_ms + PACE_MINUTE_MS;
+    return pace->is_too_costly || late >= PACE_TURNS - 1 || now_ms - pace->covered_ms > tolerated_ms + BURST_MS;
 }

@@ -40,7 +40,7 @@ void pace_end_turn(struct pace *pace, enum pace_outcome outcome, int64_t now_ms)
 
 /* The most that a failure would have cost during the last turns, or would cost now. */
 int64_t pace_loss_ms(const struct pace *pace, int64_t now_ms);
-/* Whether that loss is well above the accepted one, and not just once. */
+/* Whether that loss is well above the accepted one: repeatedly, or now, even if an update is running. */
 bool pace_is_behind(const struct pace *pace, int64_t now_ms);
 
 #endif

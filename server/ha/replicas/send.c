@@ -6,10 +6,12 @@
  * has fetched. Thread: an operation's. */
 #include "replicas.h"
 
+#include "hung_targets.h"
 #include "idle.h"
 #include "last_contents.h"
 #include "lost_replicas.h"
 #include "pace.h"
+#include "proto/rpc/account.h"
 #include "send_description.h"
 #include "send_hold.h"
 #include "send_repair.h"
@@ -18,6 +20,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/routine.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/culprits.h"
@@ -52,6 +55,7 @@ struct sending {
     struct replica *replicas; /* the existing ones */
     size_t replica_count;
     struct replica_targets targets;
+    struct hung_targets hung;
     struct idle_check idle;
     struct last_contents contents;
     char source[37]; /* the snapshot that is sent */
@@ -627,6 +631,7 @@ static int send_to_targets(struct sending *in, struct error *err)
     for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first) && first.code != STATUS_CANCELLED; i++) {
         struct error why = ERROR_INIT;
         if (send_to(in, in->targets.members[i], true, &why) != STATUS_OK &&
+            (!hung_targets_contain(&in->hung, in->targets.members[i]) || why.code != STATUS_FAILED_PRECONDITION) &&
             (first.code == STATUS_OK || transfer_will_resume(&why) || why.code == STATUS_CANCELLED)) {
             first = why;
             in->culprit = blame_target(in, i, &first);
@@ -636,25 +641,41 @@ static int send_to_targets(struct sending *in, struct error *err)
     return (int)first.code;
 }
 
-static int send_all(struct sending *in, struct error *err)
+/* Returns whether `first` has no other failure than that a member was left out, and another replica is current. */
+static bool send_to_working_targets(struct sending *in, struct error *first)
 {
-    struct error first = ERROR_INIT;
     in->culprit = NULL;
+    in->hung = (struct hung_targets){.instance = in->instance, .volumes = &in->volumes, .targets = &in->targets};
     if (in->targets.count > 0) {
-        send_to_targets(in, &first);
+        hung_targets_watch(&in->hung);
+        send_to_targets(in, first);
+        hung_targets_unwatch();
     }
     if (in->hold.call != NULL) {
         source_hold_end(&in->hold);
         job_end(&in->job);
     }
+    if (first->code != STATUS_OK || in->targets.left_out == NULL) {
+        return false;
+    }
+    error_set(first, STATUS_FAILED_PRECONDITION, "Failed to update the replica on %s", in->targets.left_out);
+    in->culprit = in->targets.left_out_culprit;
+    return in->sources_kept || in->idle.unchanged;
+}
+
+static int send_all(struct sending *in, struct error *err)
+{
+    struct error first = ERROR_INIT;
+    const bool is_partial = send_to_working_targets(in, &first);
     if (transfer_will_resume(&first)) {
         *err = first;
         return (int)first.code; /* the next run starts again */
     }
     int status = first.code == STATUS_OK ? write_step(in, "sent", write_surplus_dropped, err)
                                          : write_step(in, "not-sent", write_forget, err);
-    copies_remove_later(instance_uuid(in->instance));
-    if (status != STATUS_OK) {
+    hung_targets_remove_copies(&in->hung);
+    /* A failure would slow the pace of the other replicas. The update of each minute reports it. */
+    if (status != STATUS_OK || (is_partial && pace_is_between_minutes(in->op, in->instance))) {
         return status;
     }
     if (first.code == STATUS_CANCELLED) { /* that says nothing about the replicas */
@@ -699,7 +720,10 @@ static int load_state(struct sending *in, struct error *err)
     unsearched_search_now();
     online_members(&in->online, op_arena(in->op));
     const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err);
-    if (status != STATUS_OK || (!in->targets.lacks_facts && !in->has_foreign)) {
+    /* The pool may work again. Scheduled updates are too many to ask, and the repairs follow them. */
+    const bool doubts_pool = in->targets.left_out != NULL && !str_eq(op_requestor(in->op)->address, ROUTINE_ADDRESS) &&
+                             !str_eq(op_requestor(in->op)->address, SCHEDULER_ADDRESS);
+    if (status != STATUS_OK || (!in->targets.lacks_facts && !in->has_foreign && !doubts_pool)) {
         return status;
     }
     if (in->has_foreign && write_step(in, "kept", write_foreign_kept, err) != STATUS_OK) {

@@ -1,6 +1,8 @@
 /* See targets.h. */
 #include "targets.h"
 
+#include "server/model/storage/storage_keys.h"
+
 size_t replicas_wanted(const struct instance *instance)
 {
     const char *text = settings_get(&instance->expanded.config, REPLICA_MEMBERS);
@@ -24,12 +26,39 @@ static size_t list_offers(const struct placement_query *place, uint64_t **out, s
     return listed;
 }
 
+/* Replicas are only in local pools. A full one has another fault, and an update may free space in it. */
+static int find_broken_pools(struct sql *sql, const struct placement_query *place, uint64_t *members, size_t *count,
+                             struct error *err)
+{
+    for (const struct placement_member *one = place->members; one < place->members + place->count; one++) {
+        int64_t local = 0;
+        for (size_t i = 0; one->states != NULL && i < place->needs.count && local == 0; i++) {
+            if (one->states[i].fault == FIT_POOL_BROKEN &&
+                sql_get_int(sql, &local, err, "SELECT count(*) FROM storage_pools WHERE name = ?1 AND NOT " POOL_REMOTE,
+                            "s", place->needs.items[i].name) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+        if (local > 0) {
+            members[(*count)++] = one->id;
+        }
+    }
+    return STATUS_OK;
+}
+
 static void add_unfit_holders(const struct placement_query *place, const uint64_t *holders, size_t holder_count,
-                              struct replica_targets *out, struct arena *arena)
+                              const uint64_t *broken, size_t broken_count, struct replica_targets *out,
+                              struct arena *arena)
 {
     for (size_t i = 0; i < place->count && out->count < REPLICAS_MAX; i++) {
         const struct placement_member *member = &place->members[i];
-        if (member->verdict == VERDICT_UNFIT && members_contain(holders, holder_count, member->id)) {
+        if (member->verdict != VERDICT_UNFIT || !members_contain(holders, holder_count, member->id)) {
+            continue;
+        }
+        if (members_contain(broken, broken_count, member->id)) {
+            out->left_out = placement_refusal(place, member->id, arena);
+            out->left_out_culprit = replicas_culprit(member, arena);
+        } else {
             out->refusals[out->count] = placement_refusal(place, member->id, arena);
             out->culprits[out->count] = replicas_culprit(member, arena);
             out->members[out->count++] = member->id;
@@ -61,7 +90,12 @@ int replica_targets_choose(struct sql *sql, const struct instance *instance, con
         replicas_query_load(sql, instance, online, &place, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    uint64_t *offered = NULL;
+    uint64_t *offered = NULL, *broken = arena_alloc(arena, (place.count + 1) * sizeof *broken);
+    size_t broken_count = 0;
+    if (find_broken_pools(sql, &place, broken, &broken_count, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    out->avoids_broken_pool = broken_count > 0;
     placement_decide(&place);
     const size_t count = list_offers(&place, &offered, arena);
     uint64_t *holders = arena_alloc(arena, (replica_count + 1) * sizeof *holders);
@@ -80,6 +114,6 @@ int replica_targets_choose(struct sql *sql, const struct instance *instance, con
         choose_substitute(&place, offered, count, out);
         return STATUS_OK;
     }
-    add_unfit_holders(&place, holders, replica_count, out, arena);
+    add_unfit_holders(&place, holders, replica_count, broken, broken_count, out, arena);
     return replicas_shortage(sql, instance, online, &out->shortage, arena, err);
 }

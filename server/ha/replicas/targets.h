@@ -11,7 +11,10 @@ struct replica_targets {
     size_t suitable_count;
     const char *refusals[REPLICAS_MAX]; /* for each of those, "MEMBER: why"; otherwise NULL */
     const char *culprits[REPLICAS_MAX]; /* of those refusals; see struct condition */
-    bool lacks_facts; /* a member that would get its first replica has not been asked about a device yet */
+    /* "MEMBER: why" for one that should get the update, but whose pool hangs or is unavailable; otherwise NULL. */
+    const char *left_out, *left_out_culprit;
+    bool avoids_broken_pool; /* some member has such a pool, whether or not it has a replica */
+    bool lacks_facts;        /* a member that would get its first replica has not been asked about a device yet */
     uint64_t members[REPLICAS_MAX];
     const char *names[REPLICAS_MAX]; /* of the suitable ones */
     uint64_t substitute;             /* a further suitable member without any fault, or 0 */

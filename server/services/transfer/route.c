@@ -2,6 +2,7 @@
 #include "route.h"
 
 #include "progress.h"
+#include "route_guard.h"
 #include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -13,6 +14,12 @@ enum { PROGRESS_MS_MAX = 2000 }; /* for a member's response */
 
 static thread_local const struct agent_route *current; /* rpc_options.wanted has no argument */
 static thread_local struct restore_route *restoring;   /* the same; NULL for other calls */
+static thread_local const struct route_guard *own_guard;
+
+void route_guard_set(const struct route_guard *guard)
+{
+    own_guard = guard;
+}
 
 static int check_wanted(const struct agent_route *route, struct error *err)
 {
@@ -30,7 +37,7 @@ static int check_wanted(const struct agent_route *route, struct error *err)
         instance_status(the_daemon, source->member, source->project, source->instance, NULL) == INSTANCE_STOPPED) {
         return error_set(err, STATUS_ABORTED, "The instance was stopped by force while it was being copied: try again");
     }
-    return STATUS_OK;
+    return own_guard != NULL ? own_guard->check(own_guard->ud, route->member, err) : STATUS_OK;
 }
 
 static void report_restore(uint64_t member)

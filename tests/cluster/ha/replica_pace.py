@@ -1,4 +1,5 @@
 """Instances that accept a loss of seconds: their updates, what those leave out, and what is reported."""
+import contextlib
 import json
 import mmap
 import pathlib
@@ -6,6 +7,7 @@ import re
 import secrets
 import subprocess
 import time
+from collections.abc import Iterator
 
 import machines
 from harness import Cluster, Member, main, test, volumes_in, wait_until
@@ -67,6 +69,10 @@ def await_idle_checks(home: Member) -> None:
         dates = now
         return checks == 3
     wait_until(has_three, 2 * SECONDS, "three checks without a write", every=0.5)
+
+
+def doctor(member: Member) -> str:
+    return " ".join(member.covey("doctor", check=False).stdout.split())
 
 
 def count_history(member: Member) -> int:
@@ -147,7 +153,7 @@ def slow_link_slows_updates_and_is_reported() -> None:
         return int(found[0]) if found else 0
     # A change waits for the update that has just missed it, for a rest that is as long, and for its own update.
     wait_until(lambda: reported_seconds() >= 3 * sending_seconds, 3 * SECONDS, "the doctor's report", every=1)
-    assert "do not keep up" in " ".join(home.covey("doctor", check=False).stdout.split())
+    wait_until(lambda: "do not keep up" in doctor(home), SECONDS, "the doctor's text", every=1)
     shown = " ".join(home.covey("info", "db").stdout.split())
     amount, unit = re.findall(r"within 5 s of a change, but that has lately taken up to (\d+) (s|min)", shown)[0]
     assert unit == "min" or int(amount) >= 3 * sending_seconds, shown
@@ -157,6 +163,44 @@ def slow_link_slows_updates_and_is_reported() -> None:
     subprocess.run("tc qdisc del dev lo root".split(), check=True)
     home.covey("restart", "--force", "db")
     wait_until(lambda: not problems(home, "replica"), 2 * SECONDS, "the end of the report", every=1)
+
+
+@contextlib.contextmanager
+def frozen_pool(member: Member) -> Iterator[None]:
+    pool = f"{member.dir}/storage-pools/fast"
+    assert pathlib.Path(pool).resolve().is_mount()
+    subprocess.run(["fsfreeze", "--freeze", pool], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", pool], check=True)
+
+
+@test(900, cost="long")
+def hung_pool_of_one_replica_spares_the_other() -> None:
+    cluster, home = start_protected("xfs")
+    hung, healthy = cluster[1], cluster[2]
+    source = roots(home)[0] / "rootfs/file"
+    with frozen_pool(hung):
+        for word in (f"{number:03}" for number in range(8)):
+            source.write_text(word + "\n")
+            await_copy(healthy, word)
+        found = replicas(home, "db")
+        assert found[healthy.name]["usable"] and not found[hung.name].get("usable"), found
+        fails(home, f"Failed to update the replica on {hung.name}", "replica", "update", "db")
+        wait_until(lambda: len(roots(healthy)) <= 2, SECONDS, "the removal of the former replicas")
+        await_idle_checks(home)
+
+        with frozen_pool(healthy):
+            source.write_text("last\n")
+            wait_until(lambda: "of its changes instead of 5 s" in doctor(home), SECONDS, "the doctor's report", every=1)
+            wait_until(lambda: not replicas(home, "db")[healthy.name].get("usable"), SECONDS, "the second fault",
+                       every=1)
+            assert "of its changes instead of 5 s" in doctor(home), doctor(home)
+    for holder in hung, healthy:
+        await_copy(holder, "last")
+    wait_until(lambda: all(one.get("usable") for one in replicas(home, "db").values()), SECONDS, "usable replicas")
+    assert home.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
 
 
 def has_on_disk(holder: Member, text: str) -> bool:

@@ -69,6 +69,14 @@ static void one_slow_update_is_no_condition(void **state)
     }
 }
 
+static void update_that_does_not_end_is_reported(void **state)
+{
+    struct run run = begin_run();
+    take_turns(&run, MANY, PACE_UPDATED, 500);
+    pace_begin_turn(&run.pace, run.now_ms);
+    assert_true(pace_is_behind(&run.pace, run.now_ms + 3 * (int64_t)ACCEPTED_MS));
+}
+
 static void failures_are_repeated_ever_later(void **state)
 {
     struct run run = begin_run();
@@ -108,10 +116,10 @@ static void costly_pools_get_no_frequent_turns(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(brief_updates_end_within_the_loss),  cmocka_unit_test(slow_updates_rest_and_are_reported),
-        cmocka_unit_test(one_slow_update_is_no_condition),    cmocka_unit_test(failures_are_repeated_ever_later),
-        cmocka_unit_test(skipped_turns_cover_nothing),        cmocka_unit_test(long_checks_take_a_quarter_of_the_time),
-        cmocka_unit_test(costly_pools_get_no_frequent_turns),
+        cmocka_unit_test(update_that_does_not_end_is_reported),   cmocka_unit_test(brief_updates_end_within_the_loss),
+        cmocka_unit_test(slow_updates_rest_and_are_reported),     cmocka_unit_test(one_slow_update_is_no_condition),
+        cmocka_unit_test(failures_are_repeated_ever_later),       cmocka_unit_test(skipped_turns_cover_nothing),
+        cmocka_unit_test(long_checks_take_a_quarter_of_the_time), cmocka_unit_test(costly_pools_get_no_frequent_turns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
