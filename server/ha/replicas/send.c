@@ -14,6 +14,7 @@
 #include "proto/rpc/account.h"
 #include "send_description.h"
 #include "send_hold.h"
+#include "send_place.h"
 #include "send_repair.h"
 #include "send_space.h"
 #include "send_volumes.h"
@@ -624,6 +625,7 @@ static int send_to_targets(struct sending *in, struct error *err)
     }
     if (op_check_cancelled(in->op, err) != STATUS_OK || check_not_held(in, err) != STATUS_OK ||
         snapshot_source(in, err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK ||
+        send_place_advance(in->op, in->instance, &in->snapshot, in->lineage, err) != STATUS_OK ||
         keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }
