@@ -5,6 +5,7 @@
 #include "server/core/warnings/list.h"
 #include "server/ha/replicas/data_loss.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/culprits.h"
 #include "server/model/storage/pool_fill.h"
 #include "server/services/networks/networks.h"
 #include "server/services/pools/pools.h"
@@ -118,9 +119,12 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
 static void check_replicas(struct findings *findings, const struct instance_ages *ages)
 {
     char date[TIME_TEXT_SIZE];
+    const char *culprit = NULL;
     if (ages->replica_obstacle != NULL) {
         const struct replica_shortage shortage = {ages->replica_obstacle, ages->replica_fix, ages->replica_culprit};
         findings_add(findings, replicas_impossible(ages->project, ages->name, &shortage));
+        /* The incident of the shortage would otherwise hide the growing loss. */
+        culprit = culprit_instance(ages->project, ages->name, findings->arena);
     }
     if (ages->replica_stale && (ages->replica_obstacle == NULL || ages->replica_unix_s != 0)) {
         time_text_utc(ages->replica_unix_s, date);
@@ -134,6 +138,7 @@ static void check_replicas(struct findings *findings, const struct instance_ages
                                                   .object = CONDITION_INSTANCE,
                                                   .project = ages->project,
                                                   .name = ages->name,
+                                                  .culprit = culprit,
                                                   .cause = cause});
     } else if (ages->replica_lag != NULL) {
         findings_add(findings,
@@ -141,6 +146,7 @@ static void check_replicas(struct findings *findings, const struct instance_ages
                                         .object = CONDITION_INSTANCE,
                                         .project = ages->project,
                                         .name = ages->name,
+                                        .culprit = culprit,
                                         .cause = ages->replica_lag,
                                         .fix = ages->replica_obstacle == NULL ? ages->replica_lag_fix : NULL});
     }
