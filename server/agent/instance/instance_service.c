@@ -24,7 +24,10 @@ static int forget_instance(struct rpc_call *call, const InstanceSpec *request, C
 {
     AUTO(host_job_end) struct host_job *job = NULL;
     const struct host_job_request wanted = {.kind = HOST_JOB_ROOT, .spec = request, .call = call};
-    return host_job_begin(ud, wanted, &job, err) == STATUS_OK ? instances__forget(job, request, err) : (int)err->code;
+    if (host_job_begin_if_known(ud, wanted, &job, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return job != NULL ? instances__forget(job, request, err) : STATUS_OK; /* another copy may have the name */
 }
 
 static int start_instance(struct rpc_call *call, const InstanceSpec *request,

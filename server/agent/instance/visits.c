@@ -2,13 +2,7 @@
 #include "instance.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/owners.h"
-#include "server/agent/storage/volumes.h"
-
-static bool root_exists(struct host *host, const InstanceSpec *spec)
-{
-    AUTO(free_memory) char *volume = NULL;
-    return volumes__root(host, spec, &volume, ERROR_IGNORED) == STATUS_OK && access(volume, F_OK) == 0;
-}
+#include "server/agent/storage/root_jobs.h"
 
 /* The registry does not know a container that has not run since it was renamed or moved to another pool. */
 static int keep_entry(struct host_job *job, const InstanceSpec *spec, struct error *err)
@@ -26,7 +20,7 @@ static int keep_entry(struct host_job *job, const InstanceSpec *spec, struct err
 int instances__visit(struct host *host, const InstanceSpec *spec, struct host_job **out, struct error *err)
 {
     AUTO(host_job_end) struct host_job *job = NULL;
-    if (host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_VISIT, .spec = spec}, &job, err) != STATUS_OK ||
+    if (root_job_begin(host, (struct host_job_request){.kind = HOST_JOB_VISIT, .spec = spec}, &job, err) != STATUS_OK ||
         (job->has_added && keep_entry(job, spec, err) != STATUS_OK) ||
         (!job->has_joined && owners__finish(job, spec, err) != STATUS_OK)) {
         return (int)err->code;

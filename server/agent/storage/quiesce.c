@@ -5,6 +5,7 @@
 #include "owners.h"
 #include "proto/core/passing.h"
 #include "proto/rpc/rpc.h"
+#include "root_jobs.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/abilities.h"
 #include "server/agent/runtime/unsettled_move.h"
@@ -80,7 +81,7 @@ int quiesce__begin(struct host *host, struct host_job_request request, struct qu
 {
     AUTO(host_job_end) struct host_job *job = NULL;
     *out = (struct quiesce){.host = host, .consistency = ""};
-    if (host_job_begin(host, request, &job, err) != STATUS_OK ||
+    if (root_job_begin(host, request, &job, err) != STATUS_OK ||
         quiesce__begin_in(job, request.spec, out, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -16,6 +16,7 @@
 #include "server/agent/storage/deltas.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/owners.h"
+#include "server/agent/storage/root_jobs.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/agent/storage/volumes.h"
@@ -116,7 +117,7 @@ int transfer__fetch(struct host *host, const InstanceSpec *spec, struct rpc_call
 {
     AUTO(host_job_end) struct host_job *job = NULL;
     char *volume = NULL;
-    int rc = host_job_begin(host, (struct host_job_request){.kind = HOST_JOB_ROOT, .spec = spec, .call = call}, &job, err);
+    int rc = root_job_begin(host, (struct host_job_request){.kind = HOST_JOB_ROOT, .spec = spec, .call = call}, &job, err);
     if (rc)
         return rc;
     rc = volumes__root(host, spec, &volume, err);

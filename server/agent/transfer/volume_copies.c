@@ -7,6 +7,7 @@
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/nfs_acls.h"
 #include "server/agent/storage/nfs_volumes.h"
+#include "server/agent/storage/root_jobs.h"
 #include "server/agent/storage/volume_descriptions.h"
 #include "server/agent/storage/volume_ids.h"
 #include "server/model/backups/consistency.h"
@@ -272,7 +273,7 @@ static int restore_opened(struct host *host, const struct opened_volume *volume,
     if (snapshot->spec->kind != COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_SNAPSHOT) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "The source of a restore must be a snapshot");
     }
-    if (volume__is_root(volume->spec) && host_job_begin(host, request, &job, err) != STATUS_OK) {
+    if (volume__is_root(volume->spec) && root_job_begin(host, request, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct buf description = {0};

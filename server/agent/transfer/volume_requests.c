@@ -72,8 +72,11 @@ static int release_located(struct host *host, const struct opened_volume *volume
     }
     AUTO(host_job_end) struct host_job *job = NULL;
     const struct host_job_request request = {.kind = HOST_JOB_ROOT, .spec = &volume->instance, .call = call};
-    if (host_job_begin(host, request, &job, err) != STATUS_OK) {
+    if (host_job_begin_if_known(host, request, &job, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (job == NULL) { /* another copy has the name */
+        return release_unused(&volume->pool, volume->path, err);
     }
     return instances__give_away(job, &volume->instance, &volume->pool, volume->path, err);
 }

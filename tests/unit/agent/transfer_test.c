@@ -1,5 +1,6 @@
 /* A container's volume from one host to another with a different id map: every kind of file, bit by bit; and what breaks on the way leaves nothing. */
 #include "world.h"
+#include "server/agent/storage/root_jobs.h"
 #include "server/agent/instance/instance.h"
 #include "server/agent/storage/pools.h"
 #include "server/agent/system/helper.h"
@@ -336,6 +337,31 @@ static void test_late_requests(void **state)
     OK(world_call("DeleteInstance", &now->base, NULL));
 }
 
+static int work_on_root(const Spec *spec)
+{
+    AUTO(host_job_end) struct host_job *job = NULL;
+    return root_job_begin(w.host, (struct host_job_request){.kind = HOST_JOB_COPY, .spec = spec}, &job, &w.err);
+}
+
+static void test_name_passes_only_from_a_stopped_copy(void **state)
+{
+    NEEDS_ROOT();
+    Spec *one = with_volume(spec_of("default", "c1")), *other = with_volume(spec_of("default", "c1"));
+    int64_t pid = 0;
+    OK(create(one, w.image));
+    OK(create(other, w.image));
+    OK(start(other, &pid));
+    FAILS(STATUS_NOT_FOUND, "Instance not found", work_on_root(one));
+    OK(world_call("ForgetInstance", &one->base, NULL));
+    assert_int_equal(state_of(other)->pid, pid);
+    OK(stop(other, true, -1));
+    OK(work_on_root(one));
+    OK(work_on_root(other));
+    OK(world_call("DeleteInstance", &one->base, NULL));
+    FAILS(STATUS_NOT_FOUND, "Instance not found", work_on_root(one));
+    OK(world_call("DeleteInstance", &other->base, NULL));
+}
+
 /* Volumes of older versions are called like their containers; the name can be given up for another one. */
 static void test_named_volume(void **state)
 {
@@ -520,6 +546,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_move),   cmocka_unit_test(test_move_privileged), cmocka_unit_test(test_refused),
         cmocka_unit_test(test_volume), cmocka_unit_test(test_late_requests),   cmocka_unit_test(test_named_volume),
+        cmocka_unit_test(test_name_passes_only_from_a_stopped_copy),
         cmocka_unit_test(test_no_room), cmocka_unit_test(test_marks),
         cmocka_unit_test(test_same_second),
     };
