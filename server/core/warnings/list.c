@@ -2,12 +2,14 @@
 #include "list.h"
 
 #include "actions.h"
+#include "lost_advice.h"
 #include "proto/core/text_line.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/instances/instance_type.h"
 #include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 
@@ -199,8 +201,24 @@ int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *
 
 struct pull_advice {
     const char *commands; /* for the copies in pools that work, each after " or " */
-    const char *faults;   /* sentences about the others, each after a space */
+    const char *details;  /* sentences about those commands and about the other copies, each after a space */
 };
+
+static int add_root_pull(struct sql *sql, const char *project, const char *copy, struct pull_advice *out,
+                         struct arena *arena, struct error *err)
+{
+    int64_t type = INSTANCE_TYPE_CONTAINER;
+    if (sql_get_int(sql, &type, err,
+                    "SELECT max(type) FROM instances WHERE project_id = (SELECT id FROM projects WHERE name = ?1)"
+                    " AND name = ?2",
+                    "ss", project, copy) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct lost_advice advice = lost_advice_for_instance(project, copy, type == INSTANCE_TYPE_MACHINE, arena);
+    out->commands = arena_printf(arena, "%s or %s", out->commands, advice.command);
+    out->details = arena_printf(arena, "%s%s", out->details, advice.details);
+    return STATUS_OK;
+}
 
 /* `volume` is NULL for the root. */
 static int add_pull(struct sql *sql, const char *project, const char *copy, const struct left_volume *volume,
@@ -211,13 +229,13 @@ static int add_pull(struct sql *sql, const char *project, const char *copy, cons
         return (int)err->code;
     }
     if (fault != NULL) {
-        out->faults = arena_printf(arena, "%s %s", out->faults, fault);
+        out->details = arena_printf(arena, "%s %s", out->details, fault);
     } else if (volume == NULL) {
-        out->commands = arena_printf(arena, "%s or \"covey file pull %s/PATH .%s\"", out->commands, copy,
-                                     project_option(project, arena));
-    } else if (volume->has_files) {
-        out->commands = arena_printf(arena, "%s or \"covey storage volume file pull %s %s/PATH .%s\"", out->commands,
-                                     advice_word(volume->pool, arena), volume->name, volume->project_option);
+        return add_root_pull(sql, project, copy, out, arena, err);
+    } else {
+        out->commands = arena_printf(
+            arena, "%s or %s", out->commands,
+            lost_advice_for_volume(volume->pool, volume->name, volume->project_option, volume->has_files, arena));
     }
     return STATUS_OK;
 }
@@ -243,9 +261,9 @@ static int advise_recovery(struct sql *sql, struct sql_stmt *row, struct left_vo
     }
     const char *opening =
         sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
-    const char *recovery = *pull.commands == '\0' ? pull.faults + 1
+    const char *recovery = *pull.commands == '\0' ? pull.details + 1
                                                   : arena_printf(arena, "%s %s to copy what you need.%s", opening,
-                                                                 pull.commands + strlen(" or "), pull.faults);
+                                                                 pull.commands + strlen(" or "), pull.details);
     warning->fix =
         arena_printf(arena,
                      "%s To close this report and keep %s, run "

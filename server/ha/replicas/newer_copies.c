@@ -6,7 +6,9 @@
 #include "proto/core/time_units.h"
 #include "server/core/base/advice.h"
 #include "server/core/base/quota.h"
+#include "server/core/warnings/lost_advice.h"
 #include "server/ha/replicas/rules.h"
+#include "server/model/instances/instance_type.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/volumes/backup_places.h"
 
@@ -42,7 +44,7 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
 {
     struct sql_stmt *row =
         sql_query(sql,
-                  "SELECT i.name, n.name, l.taken_date, p.name FROM instances_lost_replicas l"
+                  "SELECT i.name, n.name, l.taken_date, p.name, i.type FROM instances_lost_replicas l"
                   " JOIN instances i ON i.id = l.lost_id JOIN nodes n ON n.id = i.node_id"
                   " JOIN projects p ON p.id = i.project_id JOIN instances_config c ON c.instance_id = i.id"
                   " AND c.key = '" QUOTA_LEFT "' WHERE l.instance_id = ?1 AND i.id > ?2 ORDER BY i.id",
@@ -50,12 +52,13 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
     while (sql_next(row)) {
         char taken[TIME_TEXT_SIZE];
         const int64_t date_s = sql_int(row, 2) / NS_PER_S;
-        *text =
-            arena_printf(arena,
-                         "%s The replica%s%s on %s had data that the instance lacks, and is now instance \"%s\"; "
-                         "\"covey file pull %s/PATH .%s\" copies from it.",
-                         *text, date_s != 0 ? " of " : "", date_s != 0 ? time_text_utc(date_s, taken) : "",
-                         sql_text(row, 1), sql_text(row, 0), sql_text(row, 0), project_option(sql_text(row, 3), arena));
+        const struct lost_advice advice = lost_advice_for_instance(sql_text(row, 3), sql_text(row, 0),
+                                                                   sql_int(row, 4) == INSTANCE_TYPE_MACHINE, arena);
+        *text = arena_printf(arena,
+                             "%s The replica%s%s on %s had data that the instance lacks, and is now instance \"%s\"; "
+                             "%s copies from it.",
+                             *text, date_s != 0 ? " of " : "", date_s != 0 ? time_text_utc(date_s, taken) : "",
+                             sql_text(row, 1), sql_text(row, 0), advice.command);
     }
     return sql_done(row, err);
 }

@@ -159,6 +159,10 @@ static int follow_attachment(struct reading *in, const struct bucket *bucket, co
 
 /* ---- lists ---- */
 
+#define PULL_FROM_INSTANCE(flag) "\"covey file pull" flag "\" (start a virtual machine first)"
+#define PULL_FROM_VOLUME(flag)                                                                                         \
+    "\"covey storage volume file pull" flag "\" (attach a block volume to a virtual machine instead)"
+
 static int refuse_archive(const char *target, enum stored_kind kind, struct error *err)
 {
     error_set(err, STATUS_FAILED_PRECONDITION, "Only restic backups of instances and volumes offer single files");
@@ -167,8 +171,8 @@ static int refuse_archive(const char *target, enum stored_kind kind, struct erro
     }
     return error_hint(err,
                       "restore a copy with \"covey backup restore %s NAME NEW-NAME\", and then use "
-                      "\"covey %sfile pull\"",
-                      target, kind == STORED_VOLUME ? "storage volume " : "");
+                      "%s",
+                      target, kind == STORED_VOLUME ? PULL_FROM_VOLUME("") : PULL_FROM_INSTANCE(""));
 }
 
 /* `request` has "backup_target", "key", "snapshot" and "path". Call close_path() after a failure too. */
@@ -375,7 +379,8 @@ static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest 
     const Covey__V1__BackupFile *file = found->files[0];
     if (str_eq(file->type, "directory")) {
         error_invalid(err, "path", "path: must name a regular file, but its type is directory");
-        return error_hint(err, "restore a copy of the backup, and use \"covey file pull -r\"");
+        return error_hint(
+            err, "restore a copy of the backup, and use " PULL_FROM_INSTANCE(" -r") " or " PULL_FROM_VOLUME(" -r"));
     }
     if (!str_eq(file->type, "file")) {
         return error_invalid(err, "path", "path: must name a regular file, but its type is %s%s%.200s", file->type,

@@ -1,6 +1,10 @@
 """A virtual machine keeps its data through an evacuation, the loss of the database and the loss of its member."""
 import json
 import os
+import re
+import shlex
+import tarfile
+import tempfile
 
 import machines
 from background import speed_up, wait_for_background
@@ -54,6 +58,34 @@ def forecast_counts_memory(asked, holder, survivor):
     assert f"from its replica on {survivor.name}" in forecast(), forecast()
 
 
+def has_text(archive, image, text):
+    with tarfile.open(archive, "r|*") as files:
+        disk = next(files.extractfile(one) for one in files if one.name == image)
+        return any(text in chunk for chunk in iter(lambda: disk.read(4 << 20), b""))
+
+
+def follow_lost_advice(member, holder):
+    """Runs the advised commands as they are printed, with the local files in a temporary directory."""
+    def advice():
+        return [one["fix"] for one in member.rest.get("/1.0/cluster/problems") if one["check"] == "failover"]
+    fix, = wait_until(advice, SECONDS, "the report of the failover")
+    with tempfile.TemporaryDirectory() as here:
+        def fill(word):
+            return f"{here}/{word}" if word == "." or word.endswith(".tar.gz") else word.replace("PATH", "data")
+        for command in re.findall(r'"covey ([^"]+)"', fix):
+            words = shlex.split(command)
+            if words[0] == "start":
+                member.covey("cluster", "restore", holder.name, "--force", "--action=skip")
+            if words[:2] == ["file", "pull"]:
+                machines.wait_for_agent(member, "v1-lost")
+            member.covey(*map(fill, words), seconds=300)
+        with open(f"{here}/data", encoding="utf-8") as file:
+            assert file.read() == "lost\n", fix
+        assert has_text(f"{here}/v1-lost.tar.gz", "backup/virtual-machine.img", b"only on the root"), fix
+        assert has_text(f"{here}/drive-lost.tar.gz", "backup/volume.img", b"only on the drive"), fix
+    assert member.rest.get("/1.0/instances") == ["/1.0/instances/v1"]
+
+
 @test(900, cost="long", needs="machine")
 def machine_fails_over():
     speed_up()
@@ -74,11 +106,15 @@ def machine_fails_over():
     recover_from_its_volume(leader, second)
 
     leader.rest.patch("/1.0", {"config": {"cluster.offline_threshold": "10", "cluster.healing_threshold": "10"}})
+    leader.covey("storage", "volume", "create", "default", "drive", "--type=block", "size=8MiB",
+                 "--target", second.name)
+    leader.covey("config", "device", "add", "v1", "drive", "disk", "pool=default", "source=drive")
     leader.covey("config", "set", "v1", "replica.members=1", "replica.schedule=0 0 1 1 *")
     wait_until(lambda: leader.rest.get("/1.0/instances/v1/replicas"), SECONDS, "the first replica")
     machines.shell(leader, "v1", "echo replicated >/data; sync")
     leader.covey("replica", "update", "v1", seconds=300)
-    machines.shell(leader, "v1", "echo lost >/data; sync")
+    machines.shell(leader, "v1", "echo lost >/data; echo only on the root >/note; test -b /dev/sdb && "
+                                 "echo only on the drive >/dev/sdb && sync")
     leader.covey("replica", "verify", "v1", seconds=300)
     forecast_counts_memory(leader, second, first)
 
@@ -96,7 +132,8 @@ def machine_fails_over():
     cluster.heal()
     wait_until(lambda: leader.rest.get("/1.0/instances/v1-lost")["status"] == "Stopped", SECONDS, "the former copy")
     assert leader.rest.get("/1.0/instances/v1-lost")["type"] == "virtual-machine"
-    leader.covey("delete", "--force", "v1", "v1-lost")
+    follow_lost_advice(leader, second)
+    leader.covey("delete", "--force", "v1")
 
 
 main()
