@@ -110,7 +110,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                            .name = "Data was lost with a disk",
                            .fix = "\"covey storage info {name}{target}\" lists what the pool has. If an instance has "
                                   "a replica and has not failed over, first run \"covey replica promote NAME\", "
-                                  "because a restored backup replaces the replicas too. Bring each other lost "
+                                  "because a replica can be newer than any backup. Bring each other lost "
                                   "instance or volume back with \"covey backup restore TARGET NAME "
                                   "--in-place\", or delete it. Then run \"covey warning ack {uuid}\".",
                            .severity = WARNING_HIGH,

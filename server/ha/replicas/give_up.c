@@ -198,6 +198,26 @@ static int keep_newer_replicas(struct sql *sql, const struct lost_objects *lost,
     return lost_replicas_find(sql, &newer, err) == STATUS_OK ? lost_replicas_keep(sql, &newer, err) : (int)err->code;
 }
 
+int give_up_keep_replicas(struct sql *sql, struct lost_objects *lost, struct error *err)
+{
+    struct instance *now = NULL;
+    struct backup_place place = {};
+    if (instance_load_id(sql, lost->instance->id, lost->arena, &now, err) != STATUS_OK ||
+        load_place(sql, lost, now, &place, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct lost_replicas newer = {.arena = lost->arena, .instance = now, .lineage = place.covered};
+    if (lost_replicas_find(sql, &newer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < newer.count; i++) {
+        add_note(lost, arena_printf(lost->arena, "The replica of %s on %s %s", now->name, newer.roots[i].location,
+                                    describe_fate(lost, &newer.roots[i], place)));
+    }
+    return lost_replicas_keep(sql, &newer, err) == STATUS_OK ? replica_parts_drop_orphans(sql, now->id, err)
+                                                             : (int)err->code;
+}
+
 static int replace_instance(struct sql *sql, struct lost_objects *lost, const struct instance *now,
                             const struct changed_volumes *volumes, struct error *err)
 {

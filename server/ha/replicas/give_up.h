@@ -7,6 +7,7 @@
 /* ---- give_up.c: see struct give_up_steps ---- */
 int give_up_write(struct sql *sql, struct lost_objects *lost, struct error *err);
 int give_up_fence(struct lost_objects *lost, struct job **job, struct error *err);
+int give_up_keep_replicas(struct sql *sql, struct lost_objects *lost, struct error *err);
 int give_up_check_offline(const struct lost_objects *lost, struct error *err); /* outside a transaction */
 
 /* ---- stale_runs.c ---- */

@@ -247,7 +247,8 @@ static int give_up(struct rpc_call *call, const Covey__V1__GiveUpRequest *reques
 
 void lost_members_bind(void)
 {
-    static const struct give_up_steps steps = {.write = give_up_write, .fence = give_up_fence};
+    static const struct give_up_steps steps = {
+        .write = give_up_write, .fence = give_up_fence, .keep_replicas = give_up_keep_replicas};
     static const struct rpc_binding bindings[] = {RPC_METHOD(Api_LostMembers, GetRemovalPlan, get_removal_plan),
                                                   RPC_METHOD(Api_LostMembers, GiveUp, give_up)};
     recovery_gives_up_with(&steps);

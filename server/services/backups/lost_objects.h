@@ -38,6 +38,8 @@ struct give_up_steps {
     int (*write)(struct sql *sql, struct lost_objects *lost, struct error *err);
     /* After a trial: claims the objects, and waits until no lease lets them run. The caller ends the job. Blocks. */
     int (*fence)(struct lost_objects *lost, struct job **job, struct error *err);
+    /* Inside a write, for an instance that stays: its replicas that have more than the backup become `-lost` copies. */
+    int (*keep_replicas)(struct sql *sql, struct lost_objects *lost, struct error *err);
 };
 void recovery_gives_up_with(const struct give_up_steps *steps); /* at startup; `steps` must be static */
 

@@ -203,6 +203,54 @@ def restore_after_a_lost_disk_replaces_empty_snapshots():
 
 
 @test(300, cost="long")
+def restore_after_a_lost_disk_keeps_newer_replicas():
+    needs_covey("LXD has no replicas")
+    cluster = Cluster(2)
+    cluster.import_image()
+    first, second = cluster
+    old, new, nas = (os.path.join(first.test.dir, name) for name in ("old", "new", "nas"))
+    for directory in old, new, nas:
+        os.mkdir(directory)
+    first.covey("storage", "create", "data", "dir", "--target", first.name)
+    first.covey("storage", "create", "data", "dir", f"source={old}", "--target", second.name)
+    first.covey("storage", "create", "data", "dir")
+    first.covey("backup", "target", "add", "offsite", nas, "format=archive")
+    create(second, "web", "--storage", "data", count=1)
+    first.covey("storage", "volume", "create", "data", "files", "--target", second.name)
+    first.covey("storage", "volume", "attach", "data", "files", "web", "/files")
+
+    def write(text):
+        first.covey("file", "push", "-", "web/order", stdin=text)
+        first.covey("storage", "volume", "file", "push", "-", "data", "files/order", stdin=text)
+        first.covey("replica", "update", "web")
+        wait_for_updates(first)
+
+    def read(suffix):
+        return {first.covey("file", "pull", f"web{suffix}/order", "-").stdout,
+                first.covey("storage", "volume", "file", "pull", "data", f"files{suffix}/order", "-").stdout}
+    write("early")
+    first.covey("backup", "create", "offsite", "web")
+    write("mistake")
+    restore = ("backup", "restore", "offsite", "web", "--in-place", "--yes")
+    first.covey(*restore)
+    assert first.rest.get("/1.0/instances") == ["/1.0/instances/web"], "a rollback keeps no replica"
+
+    first.covey("snapshot", "create", "web", "late")
+    write("late")
+    lose(old, "lost-data", second)
+    first.covey("storage", "create", "data", "dir", f"source={new}", "--recreate", "--target", second.name)
+    plan = first.covey(*restore, "--dry-run")
+    assert "stays as a -lost copy" in " ".join((plan.stdout + plan.stderr).split()), plan
+    assert first.rest.get("/1.0/instances") == ["/1.0/instances/web"]
+    first.covey(*restore)
+    wait_until(lambda: first.covey("replica", "update", "web", check=False).returncode == 0, SECONDS, "a new replica",
+               every=1)
+    assert (read(""), read("-lost2")) == ({"early"}, {"late"})
+    assert len(first.rest.get("/1.0/instances/web-lost2/snapshots")) == 1
+    first.covey("replica", "verify", "web")
+
+
+@test(300, cost="long")
 def restore_after_a_lost_disk_starts_what_should_run():
     needs_covey("LXD cannot create a pool again")
     cluster = Cluster(1)

@@ -126,6 +126,7 @@ struct recovery {
     const char *member_name;
     struct online_members online;
     struct lost_objects lost;
+    bool keeps_replicas; /* the instance's member may have lost its data, so that only they have the last writes */
     struct empty_snapshot *empty_snapshots;
     size_t empty_count;
     Covey__V1__RecoveryNote **notes;
@@ -191,6 +192,11 @@ int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error
 /* The steps of lost_objects.h, if anything is lost. Each write gives up before it decides or stores. */
 int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err);
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err);
+/* Sets `keeps_replicas` for a restore in place. Blocks on the instance's member. */
+int recovery__probe_present(struct recovery *recovery, struct error *err);
+/* Inside a write, before the instance or its volumes change: with `keeps_replicas`, the replicas that have more than
+ * the backup become `-lost` copies. */
+int recovery__keep_replicas(struct sql *sql, struct recovery *recovery, struct error *err);
 /* After the decisions: a restore that was meant for a lost host must not replace what has returned or failed over. */
 int recovery__check_not_back(const struct recovery *recovery, struct error *err);
 

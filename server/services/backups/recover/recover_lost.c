@@ -1,8 +1,11 @@
-/* Finds the objects of a restore in place that are on an offline member. See lost_objects.h and recover.h. */
+/* Finds the objects of a restore in place that are on an offline member, or on a lost disk. See lost_objects.h and
+ * recover.h. */
 #include "recover.h"
 
 #include "proto/core/hint.h"
 #include "proto/core/time_units.h"
+#include "server/cluster/members.h"
+#include "server/services/instances/run/lost_data.h"
 #include "server/services/volumes/devices.h"
 
 static const struct give_up_steps *give_up;
@@ -170,4 +173,67 @@ int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err)
 {
     return recovery->lost.member != 0 ? give_up->fence(&recovery->lost, job, err) : STATUS_OK;
+}
+
+/* ---- an online member that has lost the instance's data ---- */
+
+struct replicated {
+    const struct recovery *recovery;
+    uint64_t member;
+    Covey__Internal__V1__InstanceSpec *spec; /* NULL unless the instance exists and has replicas */
+};
+
+static int read_replicated(struct sql *sql, void *ud, struct error *err)
+{
+    struct replicated *in = ud;
+    const struct recovery *recovery = in->recovery;
+    struct instance *instance = NULL;
+    int64_t id = 0;
+    if (sql_get_int(sql, &id, err,
+                    "SELECT coalesce(max(i.id), 0) FROM instances i JOIN instances_replicas r ON r.instance_id = i.id"
+                    " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2",
+                    "ss", recovery->project, recovery->name) != STATUS_OK ||
+        (id != 0 && instance_load_id(sql, id, recovery->arena, &instance, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (instance == NULL) {
+        return STATUS_OK;
+    }
+    in->member = instance->member;
+    return instance_agent_spec(sql, instance, recovery->arena, &in->spec, err);
+}
+
+/* The restore of an intact instance is a rollback, which its replicas follow. That needs the member's answer. */
+int recovery__probe_present(struct recovery *recovery, struct error *err)
+{
+    struct replicated in = {.recovery = recovery};
+    recovery->keeps_replicas = false;
+    if (recovery->root == NULL || !recovery->request->in_place) {
+        return STATUS_OK;
+    }
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_replicated, &in, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (in.spec != NULL) {
+        char **losses =
+            member_connected(in.member) ? lost_data_find_each(in.member, &in.spec, 1, recovery->arena) : NULL;
+        recovery->keeps_replicas = losses == NULL || !str_empty(losses[0]);
+    }
+    return STATUS_OK;
+}
+
+int recovery__keep_replicas(struct sql *sql, struct recovery *recovery, struct error *err)
+{
+    if (!recovery->keeps_replicas || recovery->root->present == NULL) {
+        return STATUS_OK;
+    }
+    struct lost_objects lost = {
+        .arena = recovery->arena, .instance = recovery->root->present, .backup_ns = recovery->lost.backup_ns};
+    if (give_up->keep_replicas(sql, &lost, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < lost.notes.count; i++) {
+        recovery__note(recovery, "%s", lost.notes.items[i]);
+    }
+    return STATUS_OK;
 }

@@ -630,7 +630,8 @@ int recovery__plan(struct recovery *recovery, struct error *err)
     if (target_resolve(the_daemon, recovery->request->target, &in.target, err) != STATUS_OK ||
         (recovery->root != NULL ? prepare_creation(recovery, err) : volume_name_check(recovery->name, err)) !=
             STATUS_OK ||
-        recovery__find_empty_snapshots(recovery, err) != STATUS_OK) {
+        recovery__find_empty_snapshots(recovery, err) != STATUS_OK ||
+        recovery__probe_present(recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
     measure_backups(&in);

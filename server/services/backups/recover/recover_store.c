@@ -390,6 +390,9 @@ static int store_instance(struct sql *sql, struct recovery *recovery, struct err
 int recovery__store(struct sql *sql, struct recovery *recovery, struct error *err)
 {
     recovery->note_count = recovery->decided_notes;
+    if (recovery__keep_replicas(sql, recovery, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < recovery->volume_count; i++) {
         struct recovery_volume *part = &recovery->volumes[i];
         if (recovery__restores(part) && store_volume(sql, recovery, part, err) != STATUS_OK) {
