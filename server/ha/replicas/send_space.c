@@ -226,8 +226,9 @@ static int send_to_substitute(const struct cramped_update *update, struct error 
     struct replica_targets *targets = update->targets;
     const uint64_t substitute = targets->substitute;
     struct error why = ERROR_INIT;
+    const int former_failure = (int)err->code;
     if (substitute == 0 || !fits_on(update, substitute)) {
-        return (int)err->code;
+        return former_failure;
     }
     targets->substitute = 0;
     if (update->send(update->ud, substitute, &why) != STATUS_OK) {
