@@ -72,8 +72,8 @@ def shards():
             need = settings.get("needs")
             shard.takes.append((settings.get("world"), None if need == "nothing" else need))
         else:
-            sys.exit(f"tests/suites/shards: expected [SHARD], and below it `needs NEED`, `world WORLD`, `suite main` or "
-                     f"`$ COMMAND`: {line}")
+            sys.exit(f"tests/suites/shards: expected [SHARD], and below it `needs NEED`, `world WORLD`, `suite main` "
+                     f"or `$ COMMAND`: {line}")
     return found
 
 
