@@ -95,7 +95,8 @@ def start_falls_back_on_the_former_volume():
     member = cluster[1]
     run(member, "storage volume create default data", "storage volume create default next",
         f"profile device add default data {DISK}", "launch busybox c1", "exec c1 -- touch /data/mine /file")
-    assert "still saved" in refusal(member, "profile device set default data source=next path=/file/below")
+    said = refusal(member, "profile device set default data source=next path=/file/below")
+    assert "still saved" in said and "is below a file in the instance" in said, said
     run(member, "stop -f c1", "storage volume rename default data kept", "storage volume create default data")
     assert "without the change of device data" in member.covey("start", "c1").stderr
     assert member.covey("exec", "c1", "--", "ls", "/data").stdout == "mine\n"

@@ -152,6 +152,17 @@ static bool covers_file_with_directory(const struct layout *layout, const struct
     return is_file;
 }
 
+/* A running container would otherwise lose its present disk for the time of an attempt that cannot succeed. */
+static bool leads_through_file(const struct layout *layout, const struct mount_point *place)
+{
+    errno = 0;
+    const int fd = open_entry(layout, place, place->path);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return fd < 0 && errno == ENOTDIR;
+}
+
 static int list_paths(const struct layout *layout, json_t *out, struct error *err)
 {
     json_t *paths = json_array();
@@ -160,6 +171,9 @@ static int list_paths(const struct layout *layout, json_t *out, struct error *er
         const struct mount_point *place = &layout->places[i];
         if (covers_file_with_directory(layout, place)) {
             return refuse_path(place, "is a file in the instance, so a directory cannot be mounted there", err);
+        }
+        if (leads_through_file(layout, place)) {
+            return refuse_path(place, "is below a file in the instance", err);
         }
         if (json_array_append_new(paths, place->indirect ? json_string(place->path) : json_null()) < 0) {
             return refuse_path(place, "leads to a name that is not UTF-8", err);
