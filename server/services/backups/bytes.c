@@ -3,6 +3,7 @@
 #include "backups.h"
 
 #include "covey/v1/backup_target.pb-c.h"
+#include "importer.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/input_end.h"
 #include "server/agent/images/archive_extension.h"
@@ -61,9 +62,13 @@ int locate_backup(struct rpc_call *call, const Covey__Internal__V1__LocateBackup
 
 static int find_holder(struct rpc_call *call, const ProtobufCMessage *request, uint64_t *member, struct error *err)
 {
-    if (request->descriptor == &covey__v1__import_instance_request__descriptor ||
-        request->descriptor == &covey__v1__import_volume_request__descriptor) {
-        return target_route(call, codec_get_string(request, "target"), member, err);
+    const bool imports_volume = request->descriptor == &covey__v1__import_volume_request__descriptor;
+    if (imports_volume || request->descriptor == &covey__v1__import_instance_request__descriptor) {
+        if (!str_empty(codec_get_string(request, "target"))) {
+            return target_route(call, codec_get_string(request, "target"), member, err);
+        }
+        *member = backup_find_importer(call, codec_get_string(request, "project"), imports_volume);
+        return STATUS_OK;
     }
     Covey__Internal__V1__LocateBackupRequest question = COVEY__INTERNAL__V1__LOCATE_BACKUP_REQUEST__INIT;
     ProtobufCMessage *response = NULL;

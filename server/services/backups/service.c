@@ -1,5 +1,6 @@
 /* Binds covey.v1.Backups, covey.v1.BackupTargets and their internal counterpart. */
 #include "backups.h"
+#include "importer.h"
 
 #include "restic.h"
 #include "server/cluster/noun.h"
@@ -46,6 +47,7 @@ static const struct rpc_binding of_repositories[] = {
 };
 static const struct rpc_binding between_members[] = {
     RPC_METHOD(Internal_Backups, LocateBackup, locate_backup),
+    RPC_METHOD(Internal_Backups, ChooseImporter, choose_backup_importer),
     RPC_METHOD(Internal_Backups, RestoreInstance, restore_instance),
     RPC_METHOD(Internal_Backups, RestoreVolume, restore_volume),
 };

@@ -1,6 +1,7 @@
 /* The handlers that import and delete the backups in a bucket. They need no row of the database, and may
  * wait for the bucket and for the disk. */
 #include "stored.h"
+#include "importer.h"
 
 #include "covey/v1/backup_recovery.pb-c.h"
 #include "proto/core/json_text.h"
@@ -208,7 +209,10 @@ static int import_stored(struct rpc_call *call, const Covey__V1__ImportStoredBac
         return error_invalid(err, "key", "key: must be the backup of an instance or a volume, not of the %s",
                              stored_kind_name(backup.name.kind));
     }
-    const uint64_t importer = is_volume ? 0 : choose_importer(call, request);
+    uint64_t importer = is_volume ? 0 : choose_importer(call, request);
+    if (importer == 0 && str_empty(request->target)) {
+        importer = backup_find_importer(call, request->project, is_volume);
+    }
     if (importer != 0) {
         return forward_import(call, importer, err);
     }
