@@ -3,6 +3,7 @@
 
 #include "nfs.h"
 #include "proto/core/hint.h"
+#include "server/core/base/entering.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/model/storage/volume_limit.h"
 #include "server/services/pools/size_limits.h"
@@ -308,6 +309,9 @@ static int check_restrictions_of(struct sql *sql, const struct check *check, int
                restriction_blocks(&restrictions, "restricted.backups")) {
         status = error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
                                "Project \"%s\" doesn't allow for backup creation", name);
+    } else if (in->current != NULL && in->current->project_id != in->next->project_id &&
+               entering_check_schedules(&restrictions, name, &in->next->config, err) != STATUS_OK) {
+        status = (int)err->code;
     } else if (gains_host_ids(check) && restriction_blocks(&restrictions, "restricted.containers.privilege")) {
         status = error_set(
             err, STATUS_PERMISSION_DENIED,

@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
 #include "server/core/operations/interrupt.h"
+#include "server/core/operations/warn.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/failure.h"
 #include "server/services/transfer/source_claim.h"
@@ -309,6 +310,9 @@ static void forget_id_map(const struct task_result *in)
 void volume_task_finish(const struct volume_task *task)
 {
     struct task_result in = {.task = task};
+    if (task->left_out != NULL) {
+        op_warn(task->transfer.op, "%s.", task->left_out);
+    }
     if (task->row != 0 &&
         daemon_read(the_daemon, DB_LINEARIZABLE, read_result, &in, NULL, ERROR_IGNORED) == STATUS_OK) {
         forget_id_map(&in);

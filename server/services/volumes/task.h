@@ -25,7 +25,8 @@ struct volume_task {
     bool done;      /* by an earlier run */
     /* The size of a volume that must be larger than its configuration says, VOLUME_UNLIMITED, or 0. */
     int64_t disk_bytes;
-    int64_t row; /* of the volume that was created or changed */
+    int64_t row;          /* of the volume that was created or changed */
+    const char *left_out; /* the note about schedules that the project forbids, or NULL */
 };
 
 struct volume_task_steps {

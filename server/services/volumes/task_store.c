@@ -1,5 +1,6 @@
 /* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
 #include "guard.h"
+#include "server/core/base/entering.h"
 #include "server/model/keys/key_table.h"
 #include "task.h"
 
@@ -129,7 +130,7 @@ int volume_task_follow_size(struct sql *sql, struct volume_task *task, const str
     return admit_disk_size(sql, task, task->refreshed, &unused, err);
 }
 
-static int insert_volume(struct sql *sql, const struct volume_task *task, int64_t *row, struct error *err)
+static int insert_volume(struct sql *sql, struct volume_task *task, int64_t *row, struct error *err)
 {
     const Request *request = task->request;
     struct volume volume = {.pool_id = request->pool,
@@ -146,7 +147,9 @@ static int insert_volume(struct sql *sql, const struct volume_task *task, int64_
                                                .project = op_project(task->transfer.op),
                                                .external = task->from_backup,
                                                .from_backup = task->from_backup};
-    if (volume_name_free(sql, &volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
+    if (entering_drop_schedules(sql, volume.project_id, arena_printf(task->arena, "Volume %s", volume.name),
+                                &volume.config, task->arena, &task->left_out, err) != STATUS_OK ||
+        volume_name_free(sql, &volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK ||
         volume_insert(sql, &volume, 0, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
+#include "server/core/base/entering.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/admission/admission.h"
@@ -417,6 +418,8 @@ static void decide_without_backup(struct recovery *recovery, struct recovery_vol
 static int compose_volume(struct sql *sql, struct recovery *recovery, struct recovery_volume *part, struct error *err)
 {
     struct volume_import *import = &part->import;
+    const char *subject = arena_printf(recovery->arena, "Volume %s/%s", import->place.pool, import->place.name);
+    const char *left_out = NULL;
     size_t count = 0;
     for (size_t i = 0; i < import->snapshot_count; i++) {
         bool taken = false;
@@ -430,8 +433,13 @@ static int compose_volume(struct sql *sql, struct recovery *recovery, struct rec
         }
     }
     import->snapshot_count = count;
-    if (volume_import_compose(sql, import, recovery->arena, &part->next, err) != STATUS_OK) {
+    if (volume_import_compose(sql, import, recovery->arena, &part->next, err) != STATUS_OK ||
+        (recovery->is_copy && entering_drop_schedules(sql, part->next.project_id, subject, &part->next.config,
+                                                      recovery->arena, &left_out, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (left_out != NULL) {
+        recovery__note(recovery, "%s", left_out);
     }
     part->next.volume = new_id(recovery->arena);
     return STATUS_OK;

@@ -2,6 +2,7 @@
 #include "recover.h"
 
 #include "server/core/base/data_guard.h"
+#include "server/core/base/entering.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
@@ -211,6 +212,7 @@ int recovery__admit_instance(struct sql *sql, struct recovery *recovery, struct 
     creation->place.target = recovery->member;
     creation->place.count = 0;
     creation->waives_affinity = false;
+    creation->is_return = !recovery->is_copy;
     const int status = plan_creation(sql, creation, err);
     if (status != STATUS_FAILED_PRECONDITION || !affinity_forbids(&creation->place)) {
         return status;
@@ -219,6 +221,18 @@ int recovery__admit_instance(struct sql *sql, struct recovery *recovery, struct 
     creation->waives_affinity = true;
     recovery__note(recovery, "The instance is placed against placement.spread.strict or placement.together.strict");
     return plan_creation(sql, creation, err);
+}
+
+static void note_schedules(struct recovery *recovery)
+{
+    const struct creation *creation = &recovery->root->creation;
+    const char *const notes[] = {creation->left_out,
+                                 entering_describe_inherited(&creation->expanded.config, recovery->arena)};
+    for (size_t i = 0; i < countof(notes) && recovery->is_copy; i++) {
+        if (notes[i] != NULL) {
+            recovery__note(recovery, "%s", notes[i]);
+        }
+    }
 }
 
 static int insert_instance(struct sql *sql, struct recovery *recovery, struct error *err)
@@ -232,6 +246,7 @@ static int insert_instance(struct sql *sql, struct recovery *recovery, struct er
                  "iss", root->creation.project_id, recovery->name, root->volume) != STATUS_OK) {
         return (int)err->code;
     }
+    note_schedules(recovery);
     return STATUS_OK;
 }
 

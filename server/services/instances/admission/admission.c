@@ -8,6 +8,7 @@
 #include "ineffective_sizes.h"
 #include "nics.h"
 #include "proto/core/hint.h"
+#include "server/core/base/entering.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/model/keys/spelling.h"
@@ -303,6 +304,11 @@ static int check_restrictions(const struct check *check, struct error *err)
     if (restricted_check(&check->subject, check->enters_project ? NULL : check->expanded, next, err) != STATUS_OK ||
         restricted_check_new(&check->subject, &check->rules, accepted, next, err) != STATUS_OK) {
         return restrictions_hint(&check->rules, check->subject.project, err);
+    }
+    if (admission->now != NULL && check->enters_project &&
+        entering_check_schedules(&check->rules, admission->next->project, &admission->next->own.config, err) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
     return check_snapshots(check, err);
 }

@@ -4,14 +4,17 @@
 #include "backup_source.h"
 #include "disk_source.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/response_warnings.h"
 #include "refresh.h"
 #include "server/cluster/cluster.h"
+#include "server/core/base/entering.h"
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/strictness.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/handlers.h"
 #include "server/services/instances/rules.h"
+#include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -94,6 +97,18 @@ static int run_scriptlet(struct rpc_call *call, struct creation *work, struct er
     return placement_consult(&work->place, &ask, work->arena, err);
 }
 
+static void warn_of_schedules(struct rpc_call *call, const struct creation *work)
+{
+    const bool is_planned_copy = work->request->dry_run && work->source->has_original;
+    const char *const notes[] = {
+        work->left_out, is_planned_copy ? entering_describe_inherited(&work->expanded.config, work->arena) : NULL};
+    for (size_t i = 0; i < countof(notes); i++) {
+        if (notes[i] != NULL) {
+            rpc_warn(call, "%s.", notes[i]);
+        }
+    }
+}
+
 static int answer_dry_run(struct rpc_call *call, struct creation *work, Covey__V1__Operation **response,
                           struct error *err)
 {
@@ -106,6 +121,7 @@ static int answer_dry_run(struct rpc_call *call, struct creation *work, Covey__V
     preview.answer->scriptlet_lines = work->trial.lines;
     preview.answer->n_scriptlet_lines = work->trial.line_count;
     placement_conceal(preview.answer, rpc_caller(call));
+    warn_of_schedules(call, work);
     return op_dry_run(&preview.answer->base, work->arena, (ProtobufCMessage **)response, err);
 }
 
@@ -231,6 +247,7 @@ static int start_creation(struct rpc_call *call, struct creation *work, const st
         status = op_create_checked(call, &op, checks == STATUS_OK ? run_scriptlet(call, work, err) : checks, out, err);
     } while (status != STATUS_OK && (work->awaits_facts || (work->unsuitable && ++tries < SCRIPTLET_TRIES_MAX)));
     work->op = NULL;
+    warn_of_schedules(call, work);
     return status;
 }
 

@@ -30,6 +30,7 @@ struct creation {
     bool awaits_facts;
     bool target_blocked;  /* by an upgrade */
     bool waives_affinity; /* strict rules between instances are only preferences */
+    bool is_return;       /* a recovery brings back the instance itself, with all its schedules */
     int64_t former_id;    /* optional: the row ID of a deleted instance, which this one continues */
     struct op_spec *op;   /* its member is set once it is chosen */
 
@@ -43,6 +44,7 @@ struct creation {
     int64_t *profile_ids;   /* the request's own list overrides both */
     size_t profile_count;
     size_t snapshot_count;
+    const char *left_out;         /* the note about schedules that the project forbids, or NULL */
     const struct spec *inherited; /* see struct admission */
     struct copy_source original;  /* of a copy */
     struct new_volumes volumes;   /* that the source brings; it adds them in `adjust` */

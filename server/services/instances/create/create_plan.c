@@ -5,6 +5,7 @@
 #include "import_overrides.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/entering.h"
 #include "server/core/base/instance_sizes.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/levels.h"
@@ -348,6 +349,15 @@ static int complete_hardware(struct sql *sql, struct creation *work, struct erro
     return STATUS_OK;
 }
 
+static int drop_forbidden_schedules(struct sql *sql, struct creation *work, struct error *err)
+{
+    if (!work->source->has_original || work->is_return) {
+        return STATUS_OK;
+    }
+    return entering_drop_schedules(sql, work->project_id, "The instance", &work->own.config, work->arena,
+                                   &work->left_out, err);
+}
+
 static int compose_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     const struct instance_source *source = work->source;
@@ -355,7 +365,7 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     if (apply_request(sql, work, err) != STATUS_OK ||
         (source->adjust != NULL && source->adjust(sql, work, err) != STATUS_OK) ||
         import_overrides_apply(sql, work, err) != STATUS_OK || complete_hardware(sql, work, err) != STATUS_OK ||
-        admit_settings(sql, work, err) != STATUS_OK ||
+        drop_forbidden_schedules(sql, work, err) != STATUS_OK || admit_settings(sql, work, err) != STATUS_OK ||
         instance_find_pool(sql, &work->expanded.devices, &work->pool_id, err) != STATUS_OK) {
         return (int)err->code;
     }
