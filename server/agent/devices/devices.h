@@ -174,6 +174,8 @@ bool nic_is_pair(const char *type);                                             
 char *nics__script_path(const struct host *host, const char *key, const json_t *nic); /* caller frees */
 /* After a failed start: extends the error if the script of a NIC caused it. */
 void nics__explain(const struct host *host, const char *key, const json_t *parts, struct error *err);
+/* Gives the isolation of projects the ports of a running instance, which an earlier release may have started. */
+void nics__adopt(const struct part_owner *owner, const json_t *parts);
 
 /* ---- taps.c: the host's side of a virtual machine's NIC, which is a tap or a macvtap interface ---- */
 bool taps__is_tap(const json_t *nic);

@@ -78,6 +78,7 @@ struct networks {
     struct network *all;
     struct rule_store *rules;
     struct backend_prober *backends;
+    struct isolation *isolation;
     void (*forwards_changed)(struct host *host); /* these three may be NULL */
     bool (*restored)(struct host *host);
     const char *(*online_name)(uint64_t member, struct arena *arena);

@@ -403,10 +403,14 @@ static void add_removals(struct batch *batch, const struct nft_branch *removed, 
         if (*removed[i].map != '\0') {
             add_element_removal(batch, &removed[i]);
         }
-        add_command(batch, NFT_MSG_DELRULE, NFTA_RULE_CHAIN, removed[i].chain);
+        if (*removed[i].chain != '\0') {
+            add_command(batch, NFT_MSG_DELRULE, NFTA_RULE_CHAIN, removed[i].chain);
+        }
     }
     for (size_t i = 0; i < count; i++) {
-        add_command(batch, NFT_MSG_DELCHAIN, NFTA_CHAIN_NAME, removed[i].chain);
+        if (*removed[i].chain != '\0') {
+            add_command(batch, NFT_MSG_DELCHAIN, NFTA_CHAIN_NAME, removed[i].chain);
+        }
     }
 }
 

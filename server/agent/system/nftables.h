@@ -14,10 +14,11 @@ struct nft_table {
     const char *name;   /* without the prefix */
 };
 
-/* A chain, and the element of a verdict map that jumps to it. `map` is empty if there is none. */
+/* A chain, and the element of a verdict map that jumps to it. `map` is empty for a chain alone, and `chain` for an
+ * element alone, which may also be that of a set. */
 struct nft_branch {
-    char chain[80], map[16];
-    uint8_t key[16];
+    char chain[80], map[40];
+    uint8_t key[24];
     size_t key_bytes;
 };
 

@@ -34,6 +34,8 @@ int project_blocks_for(struct sql *sql, int64_t project, bool tenant, const char
                        struct error *err);
 /* Whether instances may use the network. `managed` is true for a covey network, and false for a host interface. */
 bool restriction_network(const struct restrictions *restrictions, const char *name, bool managed);
+/* Whether bridges and overlays keep the project's instances to their own addresses and their own project. */
+bool restriction_isolates(const struct restrictions *restrictions);
 /* Whether a list such as "a, b" contains the name. */
 bool list_names(const char *list, const char *name);
 

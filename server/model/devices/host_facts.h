@@ -25,6 +25,7 @@ enum source_kind {
     SOURCE_MODULES = 11, /* a list of kernel modules */
     SOURCE_NVIDIA = 12,
     SOURCE_HUGE_PAGES = 13,
+    SOURCE_OWN_ADDRESS = 14, /* reported with the interfaces; no device needs one */
 };
 
 enum source_trait {

@@ -9,14 +9,6 @@
 #include <stdcountof.h>
 #include <stdio.h>
 
-/* The numbers outlive the daemon, so they never change. */
-enum device_group {
-    GROUP_PLAIN_BRIDGE = 0x636f7600, /* it has no subnet, so it is a piece of someone else's network */
-    GROUP_BRIDGE,
-    GROUP_EXEMPTING_BRIDGE,
-    GROUP_EXEMPT_PORT,
-};
-
 /* Only the bridge knows a packet's port. Up to there, these label a packet that only an exempt port may receive: the
  * priority on the host that has routed it, and the source address in an overlay's tunnel. */
 #define OUTSIDE_PRIORITY "c0fe:1"

@@ -5,6 +5,14 @@
 
 #include "firewall.h"
 
+/* The numbers outlive the daemon, so they never change. */
+enum device_group {
+    GROUP_PLAIN_BRIDGE = 0x636f7600, /* it has no subnet, so it is a piece of someone else's network */
+    GROUP_BRIDGE,
+    GROUP_EXEMPTING_BRIDGE,
+    GROUP_EXEMPT_PORT,
+};
+
 /* The table of a NIC gives this priority to the packets for its announced routes, which opens private addresses too. */
 #define INBOUND_ANNOUNCED_PRIORITY "c0fd:0"
 

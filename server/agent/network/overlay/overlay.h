@@ -22,6 +22,7 @@ struct known_nic {
     uint64_t member;
     char name[OVERLAY_NAME_BYTES], hwaddr[HWADDR_BYTES], ipv4[SUBNET_TEXT_MAX], ipv6[SUBNET_TEXT_MAX];
     UT_hash_handle hh;
+    char project[];
 };
 
 /* When the keys for one other member were installed by this process, in monotonic milliseconds; 0 = not yet. */
