@@ -379,15 +379,17 @@ int images__download(struct host *host, const Covey__Internal__V1__DownloadImage
 {
     struct download in = {.host = host, .call = call};
     struct host_image_info info;
-    if (!request->server || !request->image || !request->image->facts ||
+    if (!request->image || !request->image->facts || (!request->server && !str_empty(request->image->oci)) ||
         !images__fingerprint_ok(request->image->facts->fingerprint))
         return error_set(err, STATUS_INVALID_ARGUMENT, "Request has no server or no image");
     const char *fingerprint = request->image->facts->fingerprint;
     int status = STATUS_OK;
     if (!str_empty(request->image->oci)) {
         status = images__download_oci(host, request, call, &info, err);
-    } else if (images__claim(host, fingerprint)) {
-        status = host_image_read_info(host, fingerprint, &info, err);
+    } else if (request->server == NULL) { /* the leader knows that the stored file may be used */
+        status = images__claim(host, fingerprint)
+                     ? host_image_read_info(host, fingerprint, &info, err)
+                     : error_set(err, STATUS_ABORTED, "The image's file was deleted meanwhile: try again");
     } else if ((status = download_files(&in, request, err)) == STATUS_OK) {
         status = host_image_finish(in.upload, fingerprint, &info, err);
     } else {

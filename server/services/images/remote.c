@@ -1,6 +1,6 @@
 /* Images of other servers. The leader chooses the member that downloads and holds the file
- * (server/agent/images/download.c); other members copy it from there. A file is downloaded again only if no
- * online member has it. This runs in operations, and every step can be repeated. */
+ * (server/agent/images/download.c); other members copy it from there. This runs in operations, and every step
+ * can be repeated. */
 #include "admission.h"
 #include "holders.h"
 #include "registry.h"
@@ -344,14 +344,46 @@ static int adopt_local(struct op *op, const struct image_wish *wish, const char 
                               : op_write(op, step_of(wish, "adopt", step), adopt_write, &adoption, NULL, err);
 }
 
-/* A member that has the file already only reads it. */
+struct access_proof {
+    const Covey__V1__ImageSource *source;
+    const char *fingerprint;
+    bool is_proven;
+};
+
+/* Any server can claim the fingerprint of another project's image. The stored file serves without a download only if
+ * the image is public here, if the same server has supplied it, or if the request has a secret of this cluster for it.
+ */
+static int read_proof(struct sql *sql, void *ud, struct error *err)
+{
+    struct access_proof *in = ud;
+    const bool has_secret = !str_empty(in->source->secret);
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT 1 FROM images LEFT JOIN images_source ON image_id = images.id"
+                  " WHERE fingerprint = ?1 AND (public OR server = ?2)",
+                  "ss", in->fingerprint, str_eq(in->source->type, "url") ? NULL : in->source->server);
+    in->is_proven = sql_next(row);
+    const int status = sql_done(row, err);
+    if (status != STATUS_OK || in->is_proven || !has_secret) {
+        return status;
+    }
+    return image_secret_check(sql, in->fingerprint, in->source->secret, &in->is_proven, err);
+}
+
+/* `holder` has the file already, or is 0. registry_find_file() has decided about the file of a registry's image. */
 static int download_file(struct op *op, const struct image_wish *wish, const Covey__Internal__V1__RemoteImage *remote,
-                         char *fingerprint, uint64_t member, const Covey__Internal__V1__ImageFacts **made,
+                         char *fingerprint, uint64_t holder, const Covey__Internal__V1__ImageFacts **made,
                          struct error *err)
 {
     struct arena *arena = op_arena(op);
+    const uint64_t member = holder != 0 ? holder : wish->member;
+    struct access_proof proof = {.source = wish->source, .fingerprint = fingerprint};
+    if (holder != 0 && wish->pull == NULL &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_proof, &proof, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     Covey__Internal__V1__DownloadImageRequest request = COVEY__INTERNAL__V1__DOWNLOAD_IMAGE_REQUEST__INIT;
-    request.server = image_server(wish->source, arena);
+    request.server = proof.is_proven ? NULL : image_server(wish->source, arena);
     request.unpacked_bytes_max = registry_unpacked_bytes_max();
     request.image = arena_memdup(arena, remote, sizeof *remote);
     request.image->facts = arena_memdup(arena, remote->facts, sizeof *remote->facts);
@@ -376,12 +408,12 @@ static int download_locked(struct op *op, const struct image_wish *wish, const C
     if (found && holder != 0) {
         return adopt_local(op, wish, fingerprint, err);
     }
-    holder = holder != 0 ? holder : wish->member;
     if ((!found && admit_download(wish, remote->facts, err) != STATUS_OK) ||
         download_file(op, wish, remote, fingerprint, holder, &made, err) != STATUS_OK ||
         build_record(op, wish, remote->facts, made, &record, err) != STATUS_OK) {
         return (int)err->code;
     }
+    holder = holder != 0 ? holder : wish->member;
     snprintf(fingerprint, 65, "%s", made->fingerprint);
     if (find_local(wish, fingerprint, &found, err) != STATUS_OK ||
         (found && image_hold(fingerprint, holder, err) != STATUS_OK)) {
