@@ -1,5 +1,6 @@
 /* coveyd: one member. Starts its parts in order, waits for a signal, stops them in reverse. Running containers are left alone unless a shutdown was asked for. */
 #include "route.h"
+#include "shared_writes.h"
 
 #include "lists.h"
 #include "nouns.h"
@@ -148,6 +149,7 @@ static void bind_services(struct daemon *daemon)
     warnings_report_bind(daemon);
     nouns_bind(daemon);
     lists_intercept();
+    shared_writes_intercept();
 }
 
 static struct rpc_server *grpc_local, *grpc_tls;

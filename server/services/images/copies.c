@@ -7,6 +7,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
+#include "server/core/base/shared_objects.h"
 #include "server/cluster/members.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -224,6 +225,7 @@ int images_synchronize(struct daemon *daemon, struct error *err)
 
 struct upload_check {
     const char *project;
+    const struct caller *caller;
     int64_t bytes_left;
 };
 
@@ -231,7 +233,8 @@ static int read_bytes_left(struct sql *sql, void *ud, struct error *err)
 {
     struct upload_check *in = ud;
     int64_t project = 0;
-    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK) {
+    if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK ||
+        shared_objects_check_writer(sql, in->caller, &shared_images, in->project, err) != STATUS_OK) {
         return (int)err->code;
     }
     return quota_left(sql, project, &in->bytes_left, err);
@@ -239,7 +242,7 @@ static int read_bytes_left(struct sql *sql, void *ud, struct error *err)
 
 static int check_upload(struct rpc_call *call, const Covey__Internal__V1__CheckUploadRequest *request, Covey__Internal__V1__CheckUploadResponse **response, struct error *err, void *ud)
 {
-    struct upload_check in = {project_or_default(request->project)};
+    struct upload_check in = {project_or_default(request->project), rpc_caller(call)};
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_bytes_left, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -87,6 +87,7 @@ static int check_header(struct rpc_call *call, const Covey__V1__UploadImageHeade
 {
     Covey__Internal__V1__CheckUploadRequest request = COVEY__INTERNAL__V1__CHECK_UPLOAD_REQUEST__INIT;
     ProtobufCMessage *response = NULL;
+    const struct rpc_call *behalf = str_empty(header->secret) ? call : NULL; /* a secret's creator was checked */
     request.project = (char *)project_or_default(header->project);
     const struct image_admission admission = {.filename = header->filename,
                                               .properties = (const void *)header->properties,
@@ -97,7 +98,7 @@ static int check_header(struct rpc_call *call, const Covey__V1__UploadImageHeade
                                               .expires_at = header->expires_at};
     if (image_admit_values(&admission, err) != STATUS_OK ||
         image_expiry_read(header->expires_at, expires_ns, err) != STATUS_OK ||
-        ask_cluster(NULL, "covey.internal.v1.Images", "CheckUpload", &request.base, &response, rpc_arena(call), err) !=
+        ask_cluster(behalf, "covey.internal.v1.Images", "CheckUpload", &request.base, &response, rpc_arena(call), err) !=
             STATUS_OK) {
         return err->code;
     }

@@ -14,6 +14,7 @@
 #include "server/core/base/cluster_calls.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
+#include "server/core/base/shared_objects.h"
 #include "server/services/pools/rules.h"
 #include "server/services/transfer/file_calls.h"
 #include <stdcountof.h>
@@ -114,6 +115,7 @@ static int locate_volume(struct rpc_call *call, const Covey__Internal__V1__Locat
     out->member = in.volume->member;
     out->spec = in.spec;
     out->row = row;
+    out->is_shared = !str_eq(in.volume->project, project_or_default(request->project));
     *response = out;
     return STATUS_OK;
 }
@@ -262,6 +264,9 @@ static int begin_visit(struct rpc_call *call, struct file_call *out, struct erro
     if (now.answer->member != daemon_id(the_daemon) || !str_eq(now.answer->spec->id, routed->answer->spec->id)) {
         return error_set(err, STATUS_UNAVAILABLE, "Storage volume \"%s\" was moved or changed meanwhile: try again",
                          now.question.name);
+    }
+    if (now.answer->is_shared && rpc_call_method(call)->write && !shared_objects_are_writable(rpc_caller(call))) {
+        return shared_objects_refuse(&shared_volumes, now.question.project, err);
     }
     return volume_visit_open(out->files.volume, now.answer->spec, err);
 }

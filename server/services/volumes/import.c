@@ -5,6 +5,7 @@
 
 #include "nfs.h"
 #include "server/core/base/project.h"
+#include "server/core/base/shared_objects.h"
 #include "server/model/backups/consistency.h"
 #include "server/model/keys/size_text.h"
 #include "server/model/storage/nfs_rules.h"
@@ -164,7 +165,8 @@ int volume_import_prepare(struct sql *sql, const struct volume_import *import, c
                                                .targeted = import->targeted,
                                                .external = true,
                                                .from_backup = !import->raw};
-    if (compose_volume(sql, import, !caller->restricted, arena, &next, err) != STATUS_OK ||
+    if (shared_objects_check_writer(sql, caller, &shared_volumes, import->place.project, err) != STATUS_OK ||
+        compose_volume(sql, import, !caller->restricted, arena, &next, err) != STATUS_OK ||
         volume_name_free(sql, &next.volume, err) != STATUS_OK || volume_admit(sql, &admission, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -306,7 +306,8 @@ def events_reach_every_list():
 
     rest.post("/1.0/profiles", {"name": "theirs"})
     rest.post(f"/1.0/profiles?project={SECRET}", {"name": SECRET})
-    tenant.post("/1.0/profiles?project=shop", {"name": "ours"})
+    holder(member, "both", {"shop": "operator", "default": "operator"}).client(member).post(
+        "/1.0/profiles?project=shop", {"name": "ours"})
     rest.patch("/1.0/storage-pools/closed", {"description": "hidden from shop"})
     theirs, ours = told(events, "profiles", member)
     assert theirs == {"action": "profile-created", "source": "/1.0/profiles/theirs?project=shop"}, theirs

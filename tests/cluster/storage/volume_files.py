@@ -102,8 +102,8 @@ def check_hidden_users(member, guest):
     member.covey("project", "set", "guest", "restricted.containers.privilege=allow")
     change = {"config": {"security.shifted": "true"}}
     refused(400, 'running instance "c1"', member.rest.patch, url, change)
-    refused(400, "used by an instance of another project", guest.post, url, {"name": "data", "project": "shop"})
-    refused(400, "a running instance of another project", guest.patch, url, change)
+    refused(403, "read-only", guest.post, url, {"name": "data", "project": "shop"})
+    refused(403, "read-only", guest.patch, url, change)
     member.covey("project", "set", "guest", "features.images=false")
     member.covey("init", "busybox", "own", "--project", "guest", "--storage", "default",
                  "-d", "data,type=disk,pool=default,source=data,path=/data")
@@ -117,7 +117,8 @@ def check_shared_profile(member):
     member.covey("project", "create", "hidden", "-c", "features.profiles=false", "-c", "limits.memory=1GiB")
     member.covey("profile", "set", "default", "limits.memory=1GiB")
     member.covey("init", "--empty", "secret", "--project", "hidden")
-    lodger, url = holder(member, "lodger", None, ("lodger",)).client(member), "/1.0/profiles/default?project=lodger"
+    lodger = holder(member, "lodger", None, ("lodger", "default")).client(member)
+    url = "/1.0/profiles/default?project=lodger"
     change = {"config": {"limits.memory": "2GiB"}}
     refused((400, 403, 429, 500), 'project "hidden"', member.rest.patch, url, change)
     answer = lodger.request("PATCH", url, change)
