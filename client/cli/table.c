@@ -3,6 +3,7 @@
 #include "client/cli/admin/commands.h"
 #include "client/cli/admin/migrate/migrate.h"
 #include "client/cli/commands/access/auth.h"
+#include "client/cli/commands/access/project.h"
 #include "client/cli/commands/cluster/alert.h"
 #include "client/cli/commands/cluster/lost_member.h"
 #include "client/cli/commands/cluster/site.h"

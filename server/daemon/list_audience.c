@@ -4,6 +4,7 @@
 #include "proto/core/cleanup.h"
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
+#include "server/services/networks/addresses/assigned_addresses.h"
 #include "server/services/networks/networks.h"
 #include "server/services/pools/hidden.h"
 #include "server/services/zones/zones.h"
@@ -31,6 +32,7 @@ struct family {
     bool is_in_project;
     bool may_be_borrowed; /* its events name the project of the request */
     bool needs_owner;
+    bool is_listener; /* the last name in its URL is an address, which may be assigned to a project */
 };
 
 static int lacks_feature(const struct candidate *in, bool *lists, struct error *err)
@@ -95,6 +97,10 @@ static const struct family families[] = {
     {"/1.0/profiles/*", "features.profiles", lacks_feature, .is_in_project = true, .may_be_borrowed = true},
     {"/1.0/images/*", "features.images", lacks_feature, .is_in_project = true, .may_be_borrowed = true},
     {"/1.0/storage-pools/*/volumes/custom/*", "features.storage.volumes", lacks_feature, .is_in_project = true},
+    {"/1.0/networks/*/forwards/*", "features.networks", lists_network, .is_in_project = true, .needs_owner = true,
+     .is_listener = true},
+    {"/1.0/networks/*/load-balancers/*", "features.networks", lists_network, .is_in_project = true, .needs_owner = true,
+     .is_listener = true},
     {"/1.0/networks/*", "features.networks", lists_network, .is_in_project = true, .may_be_borrowed = true},
     {"/1.0/network-acls/*", "features.networks", lists_acls, .is_in_project = true, .may_be_borrowed = true},
     {"/1.0/network-zones/*", NULL, lists_zones, .is_in_project = true, .may_be_borrowed = true, .needs_owner = true},
@@ -193,5 +199,10 @@ int list_audience_find(struct sql *sql, const Covey__V1__Event *event, struct ar
     *out = (struct event_audience){.projects = arena_strdup(arena, names.data),
                                    .is_in_project = family->is_in_project,
                                    .needs_owner = family->needs_owner};
-    return STATUS_OK;
+    if (!family->is_listener) {
+        return STATUS_OK;
+    }
+    const char *address = strrchr(event_text(event, "source"), '/') + 1;
+    return assigned_addresses_find_owner(sql, url_decode(arena, address, strcspn(address, "?")), &out->assignee, arena,
+                                         err);
 }

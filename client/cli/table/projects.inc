@@ -3,6 +3,19 @@
  "Manage projects", NULL,
  .description = "A project groups instances, and optionally images, profiles and volumes. It can have quotas and "
                 "restrictions."},
+{"project setup", "", "[<remote>:]<name>", 1, 1,
+ "description,config,project-storage,project-network,project-address",
+ "Create a restricted project that is ready to use", run_project_setup, &noun_projects,
+ .description = "The project gets a root disk and a network in its default profile, and the images of the project "
+                "default. Its operators can launch, snapshot, back up and protect instances, and expose them on the "
+                "project's addresses. Set quotas with --config; the profile then gives each instance a limit.",
+ .examples = "covey project setup team\n"
+             "covey project setup shop --address 192.0.2.60 -c limits.instances=10 -c limits.memory=16GiB"},
+{"project invite", "", "[<remote>:]<project> <name>", 2, 2, "",
+ "Create a token that makes a colleague an operator of a restricted project", run_project_invite, &noun_projects,
+ .description = "The colleague passes the token to \"covey remote add\". \"covey config trust\" lists and revokes "
+                "tokens and certificates.",
+ .examples = "covey project invite team alice"},
 {"project create", "", "[<remote>:]<name>", 1, 1, "description,config",
  "Create a project", run_noun_create, &noun_projects,
  .examples = "covey project create team -c restricted=true -c limits.instances=10"},

@@ -120,6 +120,9 @@ Covey__V1__Event *event_share(const Covey__V1__Event *event, const struct event_
     if (audience->needs_owner) {
         out->metadata = with_text(out->metadata, "needs_owner", "true", arena);
     }
+    if (audience->assignee != NULL) {
+        out->metadata = with_text(out->metadata, "assignee", audience->assignee, arena);
+    }
     return out;
 }
 
@@ -147,9 +150,12 @@ static bool is_watched_audience(const struct event_filter *filter, const Covey__
 
 const char *events__shared_project(const struct event_filter *filter, const Covey__V1__Event *shared)
 {
-    if (watches(filter, shared->project) ||
-        (!str_empty(event_text(shared, "needs_owner")) && !may_watch(filter, shared->project))) {
+    if (watches(filter, shared->project)) {
         return NULL;
+    }
+    if (!str_empty(event_text(shared, "needs_owner")) && !may_watch(filter, shared->project)) {
+        const char *assignee = event_text(shared, "assignee");
+        return *assignee != '\0' && is_watched_audience(filter, shared, assignee) ? assignee : NULL;
     }
     if (!filter->all_projects) {
         return is_watched_audience(filter, shared, filter->project) ? filter->project : NULL;

@@ -16,8 +16,9 @@ struct event_audience {
     /* The project through which the change was made, or NULL. Only its watchers, and those who may see the original,
      * get the requestor and the whole context. */
     const char *origin;
-    bool is_in_project; /* the object's URL names a project, and each watcher gets it with its own */
-    bool needs_owner;   /* only for watchers who may see the original's project */
+    bool is_in_project;   /* the object's URL names a project, and each watcher gets it with its own */
+    bool needs_owner;     /* only for watchers who may see the original's project */
+    const char *assignee; /* with `needs_owner`: one of `projects` whose watchers get it nevertheless, or NULL */
 };
 
 /* Pure. The results are in the arena, and borrow from the arguments. */

@@ -4,6 +4,8 @@
 #include "key_hints.h"
 #include "server/model/instances/oci_rules.h"
 #include "server/model/network_rules.h"
+#include "server/model/networks/acl_rules.h"
+#include "server/model/networks/host_addresses.h"
 #include "server/model/syntax.h"
 #include "server_keys.h"
 #include <arpa/inet.h>
@@ -74,6 +76,36 @@ static int check_subnets(const char *value, struct error *err)
     return check_items(value, is_uplink_subnet, "Must be <uplink network>:<subnet>:", err);
 }
 
+static bool is_host_address(const char *item)
+{
+    struct subnet address;
+    return packet_address_parse(item, &address) == 0 && !subnet_is_link_local(&address) &&
+           host_address_problem(&address, NULL) == NULL;
+}
+
+/* Listeners are found by the text of their address, so it has one spelling. */
+static int check_addresses(const char *value, struct error *err)
+{
+    char item[SUBNET_TEXT_MAX], canonical[SUBNET_TEXT_MAX];
+    size_t count = 0;
+    if (check_items(value, is_host_address, "Must be the IP address of a host, without a prefix length:", err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    while (config__next_item(&value, item, sizeof item)) {
+        struct subnet address;
+        packet_address_parse(item, &address);
+        subnet_text(&address, false, canonical);
+        if (!str_eq(item, canonical)) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "Write \"%s\" as \"%s\"", item, canonical);
+        }
+        if (++count > NETWORK_LIST_MAX) {
+            return error_set(err, STATUS_INVALID_ARGUMENT, "A project has at most %d addresses", NETWORK_LIST_MAX);
+        }
+    }
+    return STATUS_OK;
+}
+
 static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boolean"};
 static const struct value_type uint32 = {VALUE_INTEGER, "Invalid value for uint32", .max = UINT32_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "Invalid value for a size"};
@@ -82,6 +114,7 @@ static const struct value_type host_list = {VALUE_STRING, .check = oci_check_hos
 static const struct value_type path_list = {VALUE_STRING, .check = check_paths};
 static const struct value_type id_range_list = {VALUE_STRING, .check = check_id_ranges};
 static const struct value_type subnet_list = {VALUE_STRING, .check = check_subnets};
+static const struct value_type address_list = {VALUE_STRING, .check = check_addresses};
 static const struct value_type allow_or_block = {VALUE_STRING, .choices = "allow block"};
 static const struct value_type interception = {VALUE_STRING, .choices = "allow block full"};
 static const struct value_type privilege = {VALUE_STRING, .choices = "allow unprivileged isolated"};
@@ -173,6 +206,9 @@ static const struct config_key rows[] = {
      "Comma-separated hosts, with optional ports, from which the project may download images. Default: all."},
     {"restricted.networks.access", &name_list, NULL, KEY_LIVE,
      "Comma-separated networks that the project may use. Default: all but `physical` networks on a bridge."},
+    {"restricted.networks.addresses", &address_list, NULL, KEY_LIVE,
+     "Comma-separated free addresses of the hosts' LAN on which the project's operators may expose its instances on an "
+     "overlay. No other project can use them. Default: none."},
     {"restricted.networks.subnets", &subnet_list, NULL, KEY_LIVE,
      "Comma-separated `UPLINK:SUBNET` pairs to which the external addresses of the project's OVN networks are limited. "
      "Default: the uplink's routes."},

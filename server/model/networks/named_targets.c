@@ -29,25 +29,40 @@ static const char *target_of(const json_t *object)
     return json_string_value(json_object_get(object, "target_address"));
 }
 
-static void add_if_named(json_t *found, json_t *object)
+static void add_if(bool (*matches)(const char *target), json_t *found, json_t *object)
 {
-    if (target_is_name(target_of(object))) {
+    if (matches(target_of(object))) {
         json_array_append(found, object);
     }
 }
 
-json_t *targets_find_named(const json_t *content)
+static json_t *find_targets(const json_t *content, bool (*matches)(const char *target))
 {
     static const char *const lists[] = {"ports", "backends"};
     json_t *found = json_array();
-    add_if_named(found, json_object_get(content, "config"));
+    add_if(matches, found, json_object_get(content, "config"));
     for (size_t i = 0; i < countof(lists); i++) {
         const json_t *list = json_object_get(content, lists[i]);
         for (size_t k = 0; k < json_array_size(list); k++) {
-            add_if_named(found, json_array_get(list, k));
+            add_if(matches, found, json_array_get(list, k));
         }
     }
     return found;
+}
+
+static bool is_set(const char *target)
+{
+    return !str_empty(target);
+}
+
+json_t *targets_find_all(const json_t *content)
+{
+    return find_targets(content, is_set);
+}
+
+json_t *targets_find_named(const json_t *content)
+{
+    return find_targets(content, target_is_name);
 }
 
 void targets_substitute(json_t *content)

@@ -12,7 +12,8 @@
 
 /* Whether the text has the form INSTANCE or PROJECT/INSTANCE, which no address has. Takes NULL. */
 bool target_is_name(const char *text);
-/* Returns a new array of the objects in `content` whose `target_address` is a name. */
+/* Each returns a new array of the objects in `content` that have a `target_address`, or one that is a name. */
+json_t *targets_find_all(const json_t *content);
 json_t *targets_find_named(const json_t *content);
 /* Replaces each name with its address, which is empty if the instance has none. */
 void targets_substitute(json_t *content);

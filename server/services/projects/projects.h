@@ -31,6 +31,14 @@ int projects__check_limits(struct sql *sql, int64_t id, const char *name, const 
 /* Whether a feature such as "features.images" is enabled. An unset key has its default. */
 bool projects__feature(const struct settings *config, const char *key, bool is_default);
 
+/* The two steps of a creation (write.c). The first validates, and adds the features that every project stores. The
+ * second runs inside a transaction, after assignment_probe(). */
+int projects__complete_new(const char *name, struct settings *config, struct arena *arena, struct error *err);
+int projects__add(struct sql *sql, const char *name, const char *description, const struct settings *config,
+                  int64_t *id, struct arena *arena, struct error *err);
+void projects__emit(struct rpc_call *call, const char *action, const char *name);
+
+Api_Projects_SetUpProject projects__set_up;   /* setup.c */
 Api_Projects_GetProjectState projects__state; /* state.c */
 Api_Projects_CreateProject projects__create;
 Api_Projects_UpdateProject projects__update;

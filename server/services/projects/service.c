@@ -134,6 +134,7 @@ static const struct rpc_binding bindings[] = {
     RPC_METHOD(Api_Projects, GetProject, get),
     RPC_METHOD(Api_Projects, GetProjectState, projects__state),
     RPC_METHOD(Api_Projects, CreateProject, projects__create, .brief = true),
+    RPC_METHOD(Api_Projects, SetUpProject, projects__set_up),
     RPC_METHOD(Api_Projects, UpdateProject, projects__update, .brief = true),
     RPC_METHOD(Api_Projects, RenameProject, projects__rename),
     RPC_METHOD(Api_Projects, DeleteProject, projects__delete),

@@ -14,8 +14,10 @@
 #include "server/core/events/events.h"
 #include "server/core/operations/operations.h"
 #include "server/model/keys/key_table.h"
+#include "server/model/keys/project_keys.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
+#include "server/services/networks/addresses/assigned_addresses.h"
 #include "server/services/networks/addresses/targets.h"
 #include "server/services/networks/read/ovn_networks.h"
 
@@ -30,6 +32,7 @@ struct project_change {
     bool merge;              /* PATCH: keys that are not named stay */
     bool strict;
     struct settings config;
+    const struct change_kind *kind; /* for start_change() */
 };
 
 /* The caller frees the result. */
@@ -146,11 +149,32 @@ static int add_default_profile(struct sql *sql, int64_t id, const char *name, st
     return status;
 }
 
-static void emit_event(struct rpc_call *call, const char *action, const char *name)
+void projects__emit(struct rpc_call *call, const char *action, const char *name)
 {
     char *source = source_url(name);
     events_lifecycle(action, source, name, rpc_caller(call), NULL, NULL);
     free(source);
+}
+
+static int probe_and_start(struct rpc_call *call, void *ud, ProtobufCMessage **response, struct error *err)
+{
+    const struct project_change *in = ud;
+    const char *addresses = settings_get(&in->config, ASSIGNED_ADDRESSES_KEY);
+    if (project_key_check(ASSIGNED_ADDRESSES_KEY, addresses, err) != STATUS_OK ||
+        assignment_probe(in->name, addresses, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return change_start(call, in->kind, in, sizeof *in, err);
+}
+
+/* Only the members can tell whether an address is free. */
+static int start_change(struct rpc_call *call, const struct change_kind *kind, struct project_change *in,
+                        struct error *err)
+{
+    in->kind = kind;
+    return str_empty(settings_get(&in->config, ASSIGNED_ADDRESSES_KEY))
+               ? change_start(call, kind, in, sizeof *in, err)
+               : rpc_work(call, probe_and_start, arena_memdup(in->arena, in, sizeof *in));
 }
 
 /* ---- create ---- */
@@ -175,43 +199,58 @@ int project_insert(struct sql *sql, const char *name, const char *description, c
     return projects__feature(config, "features.profiles", false) ? add_default_profile(sql, *id, name, err) : STATUS_OK;
 }
 
+int projects__complete_new(const char *name, struct settings *config, struct arena *arena, struct error *err)
+{
+    static const char *const written[] = {"features.images", "features.profiles", "features.storage.volumes"};
+    if (project_name_check(name, err) != STATUS_OK || check_values(config, err) != STATUS_OK ||
+        projects__check_new(&(struct settings){0}, config, err) != STATUS_OK ||
+        check_profiles(config, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < countof(written); i++) {
+        if (settings_get(config, written[i]) == NULL) {
+            settings_set(config, written[i], key_value(&project_keys, written[i], NULL), arena);
+        }
+    }
+    return STATUS_OK;
+}
+
+int projects__add(struct sql *sql, const char *name, const char *description, const struct settings *config,
+                  int64_t *id, struct arena *arena, struct error *err)
+{
+    if (projects__check_pools(sql, &(struct settings){0}, config, err) != STATUS_OK ||
+        project_insert(sql, name, description, config, id, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return assignment_check(sql, name, NULL, arena, err);
+}
+
 static int create_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct project_change *in = ud;
     int64_t id = 0;
-    if (projects__check_pools(sql, &(struct settings){0}, &in->config, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return project_insert(sql, in->name, in->description, &in->config, &id, err);
+    return projects__add(sql, in->name, in->description, &in->config, &id, in->arena, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *ud, const struct buf *result)
 {
     const struct project_change *in = ud;
-    emit_event(call, "project-created", in->name);
+    projects__emit(call, "project-created", in->name);
 }
 
 int projects__create(struct rpc_call *call, const Covey__V1__CreateProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
-    static const char *const written[] = {"features.images", "features.profiles", "features.storage.volumes"};
     struct project_change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
     settings_from_map(&in.config, request->config, request->n_config, in.arena);
-    if (project_name_check(in.name, err) != STATUS_OK || check_values(&in.config, err) != STATUS_OK ||
-        projects__check_new(&(struct settings){0}, &in.config, err) != STATUS_OK ||
-        check_profiles(&in.config, err) != STATUS_OK) {
+    if (projects__complete_new(in.name, &in.config, in.arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < countof(written); i++) {
-        if (settings_get(&in.config, written[i]) == NULL) {
-            settings_set(&in.config, written[i], key_value(&project_keys, written[i], NULL), in.arena);
-        }
-    }
     static const struct change_kind creation = {.step = "create", .write = create_write, .tell = emit_created};
-    return change_start(call, &creation, &in, sizeof in, err);
+    return start_change(call, &creation, &in, err);
 }
 
 /* ---- update ---- */
@@ -289,6 +328,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
         switch_profiles(sql, id, in->name, projects__feature(&before, "features.profiles", false),
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
         store_config(sql, id, &before, &after, err) != STATUS_OK ||
+        assignment_check(sql, in->name, settings_get(&before, ASSIGNED_ADDRESSES_KEY), in->arena, err) != STATUS_OK ||
         admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK ||
         (in->strict && admission_check_disk_limits(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) ||
         (changes_network_rules(&before, &after) && ovn_check_project(sql, id, in->arena, err) != STATUS_OK)) {
@@ -303,7 +343,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
 static void emit_updated(struct rpc_call *call, const void *ud, const struct buf *result)
 {
     const struct project_change *in = ud;
-    emit_event(call, "project-updated", in->name);
+    projects__emit(call, "project-updated", in->name);
 }
 
 int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectRequest *request, Covey__V1__Empty **response,
@@ -321,7 +361,7 @@ int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectReques
     }
     changes_from_map(&in.config, request->config, request->n_config, in.arena);
     static const struct change_kind update = {.step = "update", .write = update_write, .tell = emit_updated};
-    return change_start(call, &update, &in, sizeof in, err);
+    return start_change(call, &update, &in, err);
 }
 
 /* ---- rename ---- */
@@ -388,7 +428,8 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     if (!is_empty(project)) {
         return refuse_not_empty(project, "removed", err);
     }
-    if (stored_names_follow(sql, "projects", id, NULL, err) != STATUS_OK ||
+    if (assignment_release(sql, in->name, in->arena, err) != STATUS_OK ||
+        stored_names_follow(sql, "projects", id, NULL, err) != STATUS_OK ||
         sql_exec(sql, err, "DELETE FROM projects WHERE id = ?1", "i", id) != STATUS_OK) {
         return (int)err->code;
     }
@@ -398,7 +439,7 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
 static void emit_deleted(struct rpc_call *call, const void *ud, const struct buf *result)
 {
     const struct project_change *in = ud;
-    emit_event(call, "project-deleted", in->name);
+    projects__emit(call, "project-deleted", in->name);
 }
 
 int projects__delete(struct rpc_call *call, const Covey__V1__DeleteProjectRequest *request, Covey__V1__Empty **response,

@@ -43,24 +43,28 @@ def check_views(member: Member) -> None:
 
 
 def check_tenant(member: Member) -> None:
-    """A tenant sees the names of its own backends only, and cannot store the others' substitutes."""
+    """Of an administrator's load balancer, a tenant sees only the health of its own backends. An operator of the
+    network's project sees substitutes for the names of the others, and cannot store them."""
     tenant, url = holder(member, "tenant", None, ("team",)).client(member), f"{BALANCERS}/{ADDRESS}"
-    stored, shown = member.rest.get(url), tenant.get(f"{url}?project=team")
-    names = ["backend-1", f"shop:{PORT}"]
+    owner = holder(member, "owner", None, ("default",)).client(member)
+    stored, shown = member.rest.get(url), owner.get(url)
+    names = [f"web:{PORT}", "backend-2"]
     assert [one["name"] for one in shown["backends"]] == names, shown
     assert [one["target_backend"][0] for one in shown["ports"]] == names, shown
-    assert tenant.get(f"{BALANCERS}?project=team&recursion=1") == [shown]
-    assert sorted(tenant.get(f"{url}/state?project=team")["backend_health"]) == names
+    assert sorted(owner.get(f"{url}/state")["backend_health"]) == sorted(names)
+    assert tenant.get(f"{BALANCERS}?project=team") == []
+    refused(404, "not found", tenant.get, f"{url}?project=team")
+    assert list(tenant.get(f"{url}/state?project=team")["backend_health"]) == [f"shop:{PORT}"]
     refused(403, "not authorized", tenant.put, f"{url}?project=team", shown)
-    owner = holder(member, "owner", None, ("default",)).client(member)
-    refused(403, "not authorized", owner.put, url, owner.get(url))
+    refused(403, "not authorized", tenant.post, "/1.0/exposures/undo?project=team", {"instances": ["shop"]})
+    refused(403, "not authorized", owner.put, url, shown)
     assert member.rest.get(url) == stored and stored["backends"][0]["name"] == f"web:{PORT}"
 
     # The backend keeps its name when it gets another target.
     for target in (shown["backends"][1]["target_address"], "team/shop"):
         first, second = stored["backends"]
         member.rest.patch(url, {"backends": [first | {"target_address": target}, second]})
-        for path in (url, f"{url}/state", "/1.0/exposures", "/1.0/instance-ports"):
+        for path in (f"{url}/state", "/1.0/exposures", "/1.0/instance-ports"):
             text = json.dumps(tenant.get(f"{path}?project=team"))
             assert "backend-1" in text and "web" not in text, (path, text)
     member.rest.put(url, stored)

@@ -448,12 +448,11 @@ def overlay_targets_follow_instances():
                      {"name": "p", "config": {"features.profiles": "false", "features.images": "false"}})
     member.covey("move", "shop", "--target-project", "p")
     assert target() == "p/shop"
-    member.rest.post("/1.0/projects", {"name": "tenant"})
     certificate = client_certificate()
     member.rest.post("/1.0/certificates", {"type": "client", "name": "tenant", "restricted": True,
-                                           "projects": ["tenant"], "certificate": certificate_body(certificate)})
+                                           "projects": ["default"], "certificate": certificate_body(certificate)})
     with inside(member):
-        assert member.tls(certificate).get(f"{forward}?project=tenant")["ports"][0]["target_address"] == "10.99.0.77"
+        assert member.tls(certificate).get(forward)["ports"][0]["target_address"] == "10.99.0.77"
 
     member.covey("delete", "shop", "--project", "p", "--keep-ports")
     cluster.create("heir", member, devices={"eth0": {"type": "nic", "network": NAME, "ipv4.address": "10.99.0.77"}})

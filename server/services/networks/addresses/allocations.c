@@ -1,5 +1,6 @@
 /* GET /1.0/network-allocations: which addresses are in use in managed networks, and by what. Runs on the leader. */
 #include "addresses.h"
+#include "assigned_addresses.h"
 #include "bridge_nics.h"
 #include "proto/core/url.h"
 #include "server/core/base/project.h"
@@ -63,11 +64,19 @@ static int add_listen_addresses(struct sql *sql, const struct listing *listing, 
         const char *table, *type, *collection;
     } kinds[] = {{"networks_forwards", "network-forward", "forwards"},
                  {"networks_load_balancers", "network-load-balancer", "load-balancers"}};
+    struct listener_view view;
+    if (listener_view_load(sql, listing->caller, listing->project, &network->stored, &view, listing->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < countof(kinds); i++) {
         const char *query = arena_printf(
             listing->arena, "SELECT listen_address FROM %s WHERE network_id = ?1 ORDER BY 1", kinds[i].table);
         struct sql_stmt *rows = sql_query(sql, query, "i", network->stored.row.id);
         while (sql_next(rows)) {
+            if (!listener_view_shows(&view, sql_text(rows, 0))) {
+                continue;
+            }
             const char *suffix = arena_printf(listing->arena, "/%s/%s", kinds[i].collection, sql_text(rows, 0));
             add_allocation(listing, network, kinds[i].type, sql_text(rows, 0), network_url(listing, network, suffix),
                            "");

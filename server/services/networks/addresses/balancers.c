@@ -2,7 +2,9 @@
 #include "balancers.h"
 
 #include "address_users.h"
+#include "assigned_addresses.h"
 #include "backend_health.h"
+#include "backends.h"
 #include "covey/v1/network_load_balancer.rpc.h"
 #include "exposures.h"
 #include "external_subnets.h"
@@ -41,8 +43,10 @@ struct balancer_work {
     const Covey__V1__CreateNetworkLoadBalancerRequest *creation;
     const Covey__V1__UpdateNetworkLoadBalancerRequest *update;
     struct stored_network network;
+    struct listener_view view;
     struct balancer_list found;
     struct placed_balancer placed;
+    bool *is_foreign; /* for each backend of `placed`, if the client sees only those of its own instances */
 };
 
 static struct balancer_work work_for(struct rpc_call *call, const char *project, const char *network,
@@ -64,9 +68,12 @@ static char *content_of(const Balancer *balancer, struct arena *arena)
                          arena);
 }
 
+static const struct listener_view whole_view = {.shows_all = true, .shows_names = true};
+
 /* Loads the load balancer with this address, or all in the window if the address is NULL. */
 static int load_rows(struct sql *sql, int64_t network_id, const char *address, struct list_window *window,
-                     enum target_form form, struct balancer_list *out, struct arena *arena, struct error *err)
+                     const struct listener_view *view, struct balancer_list *out, struct arena *arena,
+                     struct error *err)
 {
     *out = (struct balancer_list){0};
     struct sql_stmt *rows = sql_query(sql,
@@ -74,7 +81,14 @@ static int load_rows(struct sql *sql, int64_t network_id, const char *address, s
                                       " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2)"
                                       " AND listen_address >= ?3 ORDER BY 1",
                                       "iss", network_id, address, list_window_from(window, LIST_START));
-    while (sql_next(rows) && list_window_take(window, LIST_KEY(sql_text(rows, 0)))) {
+    while (sql_next(rows)) {
+        if (!listener_view_shows(view, sql_text(rows, 0))) {
+            continue;
+        }
+        if (!list_window_take(window, LIST_KEY(sql_text(rows, 0)))) {
+            break;
+        }
+        const enum target_form form = listener_view_form(view, sql_text(rows, 0));
         Balancer *balancer = balancer_read(sql_text(rows, 0), sql_text(rows, 1), form, arena, err);
         if (balancer == NULL) {
             sql_done(rows, ERROR_IGNORED);
@@ -89,7 +103,7 @@ static int load_rows(struct sql *sql, int64_t network_id, const char *address, s
 int balancers_load(struct sql *sql, int64_t network_id, struct balancer_list *out, struct arena *arena,
                    struct error *err)
 {
-    return load_rows(sql, network_id, NULL, NULL, TARGETS_NAMED, out, arena, err);
+    return load_rows(sql, network_id, NULL, NULL, &whole_view, out, arena, err);
 }
 
 /* A network without a subnet of a family contains no target of it. */
@@ -117,7 +131,7 @@ static int check_network(struct sql *sql, const struct network_change *change, s
 
 /* ---- reading ---- */
 
-/* Fills work->found from work->network. */
+/* Fills work->found from work->network and work->view. */
 static int find_balancers(struct sql *sql, struct balancer_work *work, struct error *err)
 {
     if (!work->network.driver->spans_cluster) {
@@ -125,8 +139,8 @@ static int find_balancers(struct sql *sql, struct balancer_work *work, struct er
                   network_type_name(work->network.row.type_id));
         return error_hint(err, "use an overlay (bridge.mode=overlay) or an OVN network");
     }
-    if (load_rows(sql, work->network.row.id, work->address, work->window, rules_form_for(work->caller, &work->network),
-                  &work->found, work->arena, err) != STATUS_OK) {
+    if (load_rows(sql, work->network.row.id, work->address, work->window, &work->view, &work->found, work->arena,
+                  err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < work->found.count; i++) {
@@ -147,7 +161,7 @@ static int check_found(const struct balancer_work *work, struct error *err)
 static int hide_backends(struct sql *sql, const struct balancer_work *work, Balancer *shown, struct error *err)
 {
     struct balancer_list named;
-    if (load_rows(sql, work->network.row.id, shown->listen_address, NULL, TARGETS_NAMED, &named, work->arena, err) !=
+    if (load_rows(sql, work->network.row.id, shown->listen_address, NULL, &whole_view, &named, work->arena, err) !=
         STATUS_OK) {
         return (int)err->code;
     }
@@ -162,18 +176,28 @@ static int hide_backends(struct sql *sql, const struct balancer_work *work, Bala
     return STATUS_OK;
 }
 
-static int read_balancers(struct sql *sql, void *ud, struct error *err)
+static int load_for_reading(struct sql *sql, struct balancer_work *work, struct error *err)
 {
-    struct balancer_work *work = ud;
     if (network_load_visible(sql, work->project, work->network_name, &work->network, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    return listener_view_load(sql, work->caller, work->project, &work->network, &work->view, work->arena, err);
+}
+
+static int find_shown(struct sql *sql, struct balancer_work *work, struct error *err)
+{
     int status = find_balancers(sql, work, err);
-    const bool hides = rules_form_for(work->caller, &work->network) != TARGETS_NAMED;
-    for (size_t i = 0; hides && status == STATUS_OK && i < work->found.count; i++) {
-        status = hide_backends(sql, work, work->found.items[i], err);
+    for (size_t i = 0; status == STATUS_OK && i < work->found.count; i++) {
+        if (listener_view_form(&work->view, work->found.items[i]->listen_address) != TARGETS_NAMED) {
+            status = hide_backends(sql, work, work->found.items[i], err);
+        }
     }
     return status;
+}
+
+static int read_balancers(struct sql *sql, void *ud, struct error *err)
+{
+    return load_for_reading(sql, ud, err) == STATUS_OK ? find_shown(sql, ud, err) : (int)err->code;
 }
 
 static char *path_of(const struct balancer_work *work, const char *address)
@@ -214,10 +238,34 @@ static int get_balancer(struct rpc_call *call, const Covey__V1__GetNetworkLoadBa
     return STATUS_OK;
 }
 
+/* An administrator's load balancer can lead to a tenant's instances, whose health the tenant may know. Without such a
+ * backend, the load balancer is not found. */
+static int find_foreign_backends(struct sql *sql, struct balancer_work *work, struct error *err)
+{
+    struct balancer_list named;
+    if (load_rows(sql, work->network.row.id, work->address, NULL, &whole_view, &named, work->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const size_t count = named.count > 0 ? named.items[0]->n_backends : 0;
+    work->is_foreign = arena_alloc(work->arena, (count + 1) * sizeof *work->is_foreign);
+    for (size_t i = 0; i < count; i++) {
+        struct address_holder owner = {.network = work->network.row.id, .arena = work->arena};
+        if (backends_find_target(sql, work->network.project, named.items[0]->backends[i]->target_address, &owner,
+                                 err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        work->is_foreign[i] = owner.name == NULL || !rpc_sees(work->caller, owner.project);
+        work->view.shows_all |= !work->is_foreign[i];
+    }
+    return STATUS_OK;
+}
+
 static int read_placed(struct sql *sql, void *ud, struct error *err)
 {
     struct balancer_work *work = ud;
-    if (read_balancers(sql, work, err) != STATUS_OK || check_found(work, err) != STATUS_OK) {
+    if (load_for_reading(sql, work, err) != STATUS_OK ||
+        (!listener_view_shows(&work->view, work->address) && find_foreign_backends(sql, work, err) != STATUS_OK) ||
+        find_shown(sql, work, err) != STATUS_OK || check_found(work, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row =
@@ -243,15 +291,26 @@ static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkLoadBalan
     for (size_t i = 0; i < shown->n_backends; i++) { /* both were read from one row */
         work.placed.balancer->backends[i]->name = shown->backends[i]->name;
     }
-    return backend_health_describe(&work.placed, response, work.arena, err);
+    if (backend_health_describe(&work.placed, response, work.arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    Covey__V1__NetworkLoadBalancerState *state = *response;
+    state->n_backend_health = 0;
+    for (size_t i = 0; i < shown->n_backends; i++) {
+        if (work.is_foreign == NULL || !work.is_foreign[i]) {
+            state->backend_health[state->n_backend_health++] = state->backend_health[i];
+        }
+    }
+    return STATUS_OK;
 }
 
 /* ---- writing ---- */
 
 static int begin_write(struct sql *sql, struct balancer_work *work, struct buf *result, struct error *err)
 {
-    if (network_load_for_write(sql, work->caller, work->project, work->network_name, &work->network, work->arena,
-                               err) != STATUS_OK ||
+    work->view = whole_view;
+    if (listener_load_network(sql, work->caller, work->project, work->network_name, work->address, &work->network,
+                              work->arena, err) != STATUS_OK ||
         find_balancers(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,6 +1,7 @@
 /* See exposures.h. model/networks/exposure_rules.h changes a load balancer, and balancers.c validates and stores it. */
 #include "exposures.h"
 
+#include "assigned_addresses.h"
 #include "backends.h"
 #include "balancers.h"
 #include "covey/v1/exposure.rpc.h"
@@ -9,6 +10,7 @@
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
+#include "server/core/base/restrictions.h"
 #include "server/model/networks/exposure_rules.h"
 #include "server/services/networks/delivery/rules.h"
 
@@ -76,9 +78,13 @@ static int search_backend(struct sql *sql, struct search *search, const struct s
     if (owner.name == NULL || !selects_instance(search, owner.project, owner.name)) {
         return STATUS_OK;
     }
-    if (find_instance(sql, owner.project, owner.name, &id, err) != STATUS_OK) {
+    const char *assigned = "";
+    if (find_instance(sql, owner.project, owner.name, &id, err) != STATUS_OK ||
+        assigned_addresses_read(sql, owner.project, &assigned, search->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    const bool shows_names = network_shows_config(search->caller, stored->network_project) ||
+                             list_names(assigned, stored->balancer->listen_address);
     for (size_t i = 0; i < stored->balancer->n_ports; i++) {
         if (!exposure_port_uses(stored->balancer->ports[i], backend->name)) {
             continue;
@@ -88,7 +94,7 @@ static int search_backend(struct sql *sql, struct search *search, const struct s
         exposure->instance = (char *)owner.name;
         exposure->network = (char *)stored->network;
         exposure->instance_missing = id == 0;
-        if (!network_shows_config(search->caller, stored->network_project)) { /* nor can it change the backend */
+        if (!shows_names) { /* nor can it change the backend */
             exposure->backend = exposure_show_backend(stored->balancer, backend->name, owner.name, search->arena);
         }
         if (selects_port(search, exposure)) {
@@ -269,7 +275,7 @@ static int choose_network(struct sql *sql, void *ud, struct error *err)
     const struct search *search = &work->search;
     struct stored_network stored;
     json_t *networks = json_object();
-    int status = network_check_writer(sql, search->caller, search->project, err);
+    int status = listener_check_writer(sql, search->caller, search->project, search->address, search->arena, err);
     for (size_t i = 0; i < search->instance_count && status == STATUS_OK; i++) {
         status = read_networks_of(sql, search->project, search->instances[i], networks, err);
     }
@@ -278,8 +284,8 @@ static int choose_network(struct sql *sql, void *ud, struct error *err)
         status = choose_common(networks, work, err);
     }
     json_decref(networks);
-    if (status != STATUS_OK || network_load_for_write(sql, search->caller, search->project, work->network.name, &stored,
-                                                      search->arena, err) != STATUS_OK) {
+    if (status != STATUS_OK || listener_load_network(sql, search->caller, search->project, work->network.name,
+                                                     search->address, &stored, search->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     work->network.project = stored.project;
@@ -406,8 +412,7 @@ static int unexpose_write(struct sql *sql, void *ud, struct buf *result, struct 
     struct search *search = &work->search;
     work->edits = NULL;
     work->edit_count = 0;
-    if (network_check_writer(sql, search->caller, search->project, err) != STATUS_OK ||
-        search_exposures(sql, search, err) != STATUS_OK || check_all_matched(search, err) != STATUS_OK) {
+    if (search_exposures(sql, search, err) != STATUS_OK || check_all_matched(search, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t at = 0; at < search->found_count;) {

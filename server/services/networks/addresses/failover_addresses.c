@@ -1,6 +1,7 @@
 /* See failover_addresses.h. */
 #include "failover_addresses.h"
 
+#include "assigned_addresses.h"
 #include "proto/core/hint.h"
 #include "server/agent/network/failover/failover.h"
 #include "server/cluster/agents.h"
@@ -62,16 +63,12 @@ static int refuse_taken(const char *address, const char *reason, struct error *e
     return error_hint(err, "choose a free address of the LAN");
 }
 
-/* A member that is offline answers no probe. */
-static int check_not_member_address(struct sql *sql, const char *address, struct error *err)
+int failover_address_is_member(struct sql *sql, const char *address, bool *is_member, struct error *err)
 {
-    int64_t members = 0;
-    if (sql_get_int(sql, &members, err,
-                    "SELECT count(*) FROM nodes WHERE address LIKE ?1 || ':%' OR address LIKE '[' || ?1 || ']:%'", "s",
-                    address) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return members > 0 ? refuse_taken(address, "is the address of a cluster member", err) : STATUS_OK;
+    struct sql_stmt *row = sql_query(
+        sql, "SELECT 1 FROM nodes WHERE address LIKE ?1 || ':%' OR address LIKE '[' || ?1 || ']:%'", "s", address);
+    *is_member = sql_next(row);
+    return sql_done(row, err);
 }
 
 static int check_new_address(struct sql *sql, const struct stored_network *network,
@@ -96,7 +93,11 @@ static int check_new_address(struct sql *sql, const struct stored_network *netwo
     if (subnet_parse("fe80::/10", &subnet) == 0 && subnet_contains(&subnet, &address)) {
         return refuse(next->address, "is a link-local address", err);
     }
-    return check_not_member_address(sql, next->address, err);
+    bool is_member = false;
+    if (failover_address_is_member(sql, next->address, &is_member, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return is_member ? refuse_taken(next->address, "is the address of a cluster member", err) : STATUS_OK;
 }
 
 /* *is_new tells whether the listener turns failover on. */
@@ -148,22 +149,22 @@ static int read_probe(struct sql *sql, void *ud, struct error *err)
 {
     struct probe *probe = ud;
     struct stored_network network;
-    if (network_load_for_write(sql, probe->caller, probe->project, probe->network, &network, probe->arena, err) !=
-        STATUS_OK) {
+    if (listener_load_network(sql, probe->caller, probe->project, probe->network, probe->requested->address, &network,
+                              probe->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     return check_listener(sql, &network, probe->requested, &probe->is_new, probe->arena, err);
 }
 
-static int check_answers(const char *address, const struct agent_probe_link_address_question *questions,
-                         const Covey__Internal__V1__View *view, struct arena *arena, struct error *err)
+/* `questions` has one for each member of the view. */
+static const char *find_obstacle(const struct agent_probe_link_address_question *questions,
+                                 const Covey__Internal__V1__View *view, struct arena *arena)
 {
     const char *failure = "";
     bool on_link = false;
     for (size_t i = 0; i < view->n_members; i++) {
         if (questions[i].answer != NULL && questions[i].answer->own) {
-            return refuse_taken(address, arena_printf(arena, "is in use on the host of %s", view->members[i]->name),
-                                err);
+            return arena_printf(arena, "is in use on the host of %s", view->members[i]->name);
         }
     }
     for (size_t i = 0; i < view->n_members; i++) {
@@ -171,17 +172,41 @@ static int check_answers(const char *address, const struct agent_probe_link_addr
         if (answer == NULL) {
             failure = arena_printf(arena, " (%s could not check: %s)", view->members[i]->name, questions[i].err.text);
         } else if (*answer->hwaddr != '\0') {
-            return refuse_taken(address,
-                                arena_printf(arena, "is in use by the host with MAC address %s", answer->hwaddr), err);
+            return arena_printf(arena, "is in use by the host with MAC address %s", answer->hwaddr);
         } else {
             on_link = on_link || answer->on_link;
         }
     }
-    return on_link
-               ? STATUS_OK
-               : refuse(address,
-                        arena_printf(arena, "is not a host address in a subnet of any member's interfaces%s", failure),
-                        err);
+    return on_link ? NULL
+                   : arena_printf(arena, "is not a host address in a subnet of any member's interfaces%s", failure);
+}
+
+const char *failover_addresses_find_obstacle(const char *const *addresses, size_t count, size_t *refused,
+                                             struct arena *arena)
+{
+    const char *obstacle = NULL;
+    if (count == 0) {
+        return NULL;
+    }
+    /* A member may still hold an address for a listener that has ended with its instance. */
+    rules_await_changed(PROBE_TIMEOUT_MS);
+    const struct view *view = view_get();
+    const size_t members = view->message->n_members;
+    struct agent_probe_link_address_question *questions = arena_alloc(arena, (count * members + 1) * sizeof *questions);
+    for (size_t i = 0; i < count * members; i++) {
+        Covey__Internal__V1__ProbeLinkAddressRequest *request = arena_alloc(arena, sizeof *request);
+        covey__internal__v1__probe_link_address_request__init(request);
+        request->address = (char *)addresses[i / members];
+        questions[i].member = view->message->members[i % members]->id;
+        questions[i].request = request;
+    }
+    agent_probe_link_address_each(to_agents(arena, PROBE_TIMEOUT_MS), questions, count * members);
+    for (size_t i = 0; i < count && obstacle == NULL; i++) {
+        obstacle = find_obstacle(&questions[i * members], view->message, arena);
+        *refused = i;
+    }
+    view_unref(view);
+    return obstacle;
 }
 
 int failover_address_probe(const struct caller *caller, const char *project, const char *network,
@@ -195,21 +220,9 @@ int failover_address_probe(const struct caller *caller, const char *project, con
     if (status != STATUS_OK || !probe.is_new) {
         return status;
     }
-    /* A member may still hold the address for a listener that has ended with its instance. */
-    rules_await_changed(PROBE_TIMEOUT_MS);
-    Covey__Internal__V1__ProbeLinkAddressRequest request = COVEY__INTERNAL__V1__PROBE_LINK_ADDRESS_REQUEST__INIT;
-    request.address = (char *)requested->address;
-    const struct view *view = view_get();
-    const size_t count = view->message->n_members;
-    struct agent_probe_link_address_question *questions = arena_alloc(arena, (count + 1) * sizeof *questions);
-    for (size_t i = 0; i < count; i++) {
-        questions[i].member = view->message->members[i]->id;
-        questions[i].request = &request;
-    }
-    agent_probe_link_address_each(to_agents(arena, PROBE_TIMEOUT_MS), questions, count);
-    const int checked = check_answers(requested->address, questions, view->message, arena, err);
-    view_unref(view);
-    return checked;
+    size_t refused = 0;
+    const char *obstacle = failover_addresses_find_obstacle(&requested->address, 1, &refused, arena);
+    return obstacle != NULL ? refuse_taken(requested->address, obstacle, err) : STATUS_OK;
 }
 
 void failover_addresses_drain(uint64_t member)

@@ -22,6 +22,13 @@ int failover_address_probe(const struct caller *caller, const char *project, con
 int failover_address_check(struct sql *sql, const struct stored_network *network, const struct failover_listener *next,
                            struct arena *arena, struct error *err);
 
+/* Asks the members about these addresses at once. Returns why *refused, the first that is not a free address of their
+ * link, cannot fail over, as in "is in use on …"; or NULL. Blocks for about a second. */
+const char *failover_addresses_find_obstacle(const char *const *addresses, size_t count, size_t *refused,
+                                             struct arena *arena);
+/* Whether a member has the address in the cluster. A member that is offline answers no probe. In a transaction. */
+int failover_address_is_member(struct sql *sql, const char *address, bool *is_member, struct error *err);
+
 struct stored_failover_address {
     const char *address, *network;
     const char *type; /* "forward" or "load-balancer" */

@@ -2,6 +2,7 @@
  * member's agent its standing in the cluster. See failover_addresses.h. */
 #include "failover_addresses.h"
 
+#include "assigned_addresses.h"
 #include "covey/v1/network_failover.rpc.h"
 #include "server/agent/network/failover/failover.h"
 #include "server/agent/system/conditions.h"
@@ -24,6 +25,7 @@ typedef Covey__V1__NetworkFailoverAddress Address;
 struct survey {
     struct arena *arena;
     const char *project, *network; /* NULL for all networks */
+    const struct caller *caller;
     struct stored_failover_address *addresses;
     size_t count;
     const struct view *view;
@@ -40,15 +42,20 @@ static int read_addresses(struct sql *sql, void *ud, struct error *err)
 {
     struct survey *survey = ud;
     struct stored_network network = {0};
-    if ((survey->network != NULL &&
-         network_load_visible(sql, survey->project, survey->network, &network, survey->arena, err) != STATUS_OK) ||
-        failover_addresses_load(sql, survey->arena, &survey->addresses, &survey->count, err) != STATUS_OK) {
+    struct listener_view view = {0};
+    if (survey->network != NULL &&
+        (network_load_visible(sql, survey->project, survey->network, &network, survey->arena, err) != STATUS_OK ||
+         listener_view_load(sql, survey->caller, survey->project, &network, &view, survey->arena, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (failover_addresses_load(sql, survey->arena, &survey->addresses, &survey->count, err) != STATUS_OK) {
         return (int)err->code;
     }
     size_t kept = 0;
     for (size_t i = 0; i < survey->count; i++) {
         if (survey->network == NULL ||
-            (network.project_id == HOST_NETWORKS_PROJECT_ID && str_eq(survey->addresses[i].network, survey->network))) {
+            (network.project_id == HOST_NETWORKS_PROJECT_ID && str_eq(survey->addresses[i].network, survey->network) &&
+             listener_view_shows(&view, survey->addresses[i].address))) {
             survey->addresses[kept++] = survey->addresses[i];
         }
     }
@@ -127,8 +134,10 @@ static struct address_status *find_status(const struct survey *survey, const str
 static int list_addresses(struct rpc_call *call, const Covey__V1__ListNetworkFailoverAddressesRequest *request,
                           Covey__V1__ListNetworkFailoverAddressesResponse **response, struct error *err, void *ud)
 {
-    struct survey survey = {
-        .arena = rpc_arena(call), .project = project_or_default(request->project), .network = request->network};
+    struct survey survey = {.arena = rpc_arena(call),
+                            .project = project_or_default(request->project),
+                            .network = request->network,
+                            .caller = rpc_caller(call)};
     if (take_survey(&survey, err) != STATUS_OK) {
         return (int)err->code;
     }

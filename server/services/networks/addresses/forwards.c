@@ -1,5 +1,6 @@
 /* covey.v1.NetworkForwards. All handlers run on the leader. */
 #include "address_users.h"
+#include "assigned_addresses.h"
 #include "covey/v1/network_forward.rpc.h"
 #include "external_subnets.h"
 #include "failover_addresses.h"
@@ -54,7 +55,8 @@ static int find_network(struct sql *sql, struct forward_work *work, struct error
 {
     struct stored_network *network = &work->stored;
     if ((work->writer != NULL
-             ? network_load_for_write(sql, work->writer, work->project, work->network, network, work->arena, err)
+             ? listener_load_network(sql, work->writer, work->project, work->network, work->address, network,
+                                     work->arena, err)
              : network_load_visible(sql, work->project, work->network, network, work->arena, err)) != STATUS_OK) {
         return (int)err->code;
     }
@@ -70,7 +72,9 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
     struct forward_work *work = ud;
     work->count = 0;
     work->forwards = NULL;
-    if (find_network(sql, work, err) != STATUS_OK) {
+    struct listener_view view;
+    if (find_network(sql, work, err) != STATUS_OK ||
+        listener_view_load(sql, work->reader, work->project, &work->stored, &view, work->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *s =
@@ -80,9 +84,14 @@ static int read_forwards(struct sql *sql, void *ud, struct error *err)
                   " WHERE network_id = ?1 AND (?2 IS NULL OR listen_address = ?2)"
                   " AND listen_address >= ?3 ORDER BY 1",
                   "iss", work->stored.row.id, work->address, list_window_from(work->window, LIST_START));
-    while (sql_next(s) && list_window_take(work->window, LIST_KEY(sql_text(s, 0)))) {
-        const enum target_form form =
-            work->reader != NULL ? rules_form_for(work->reader, &work->stored) : TARGETS_NAMED;
+    while (sql_next(s)) {
+        if (!listener_view_shows(&view, sql_text(s, 0))) {
+            continue;
+        }
+        if (!list_window_take(work->window, LIST_KEY(sql_text(s, 0)))) {
+            break;
+        }
+        const enum target_form form = listener_view_form(&view, sql_text(s, 0));
         Forward *forward = forward_read_as(sql_text(s, 0), sql_text(s, 1), form, work->arena, err);
         if (forward == NULL) {
             sql_done(s, ERROR_IGNORED);

@@ -1,6 +1,7 @@
 /* See instance_ports.h. Runs on the leader. */
 #include "instance_ports.h"
 
+#include "assigned_addresses.h"
 #include "backends.h"
 #include "bridge_nics.h"
 #include "server/agent/network/ip_addresses.h"
@@ -364,7 +365,7 @@ struct listener {
     struct bridge *bridge; /* NULL if the database has the network's addresses */
     uint64_t member;       /* the only one that has it, or 0 */
     const char *location;
-    const Covey__V1__NetworkLoadBalancer *hidden; /* the load balancer, if the client may not see all its backends */
+    const Covey__V1__NetworkLoadBalancer *balancer; /* NULL for a forward */
 };
 
 static int lead_to(struct sql *sql, struct listing *listing, const struct listener *listener, InstancePort *port,
@@ -392,8 +393,13 @@ static int lead_to(struct sql *sql, struct listing *listing, const struct listen
                     "ssi", owner.project, owner.name, owner.network) != STATUS_OK) {
         return (int)err->code;
     }
-    if (listener->hidden != NULL) {
-        port->backend = exposure_show_backend(listener->hidden, port->backend, owner.name, listing->arena);
+    struct listener_view view;
+    if (listener_view_load(sql, listing->caller, owner.project, listener->network, &view, listing->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    if (listener->balancer != NULL && listener_view_form(&view, port->listen_address) != TARGETS_NAMED) {
+        port->backend = exposure_show_backend(listener->balancer, port->backend, owner.name, listing->arena);
     }
     if (id != 0) {
         add_port(listing, port, owner.project, owner.name, listener->location);
@@ -437,7 +443,7 @@ static int add_balancer(struct sql *sql, struct listing *listing, const struct l
         return (int)err->code;
     }
     struct listener shown = *listener;
-    shown.hidden = rules_form_for(listing->caller, listener->network) != TARGETS_NAMED ? balancer : NULL;
+    shown.balancer = balancer;
     port.type = (char *)"load-balancer";
     port.listen_address = (char *)address;
     for (size_t i = 0; i < balancer->n_ports; i++) {

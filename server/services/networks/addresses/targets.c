@@ -1,6 +1,7 @@
 /* See targets.h. */
 #include "targets.h"
 
+#include "assigned_addresses.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
@@ -63,6 +64,13 @@ static bool is_ipv6(const struct listener *listener)
     return strchr(listener->address, ':') != NULL;
 }
 
+static int find_assignee(struct sql *sql, const struct listener *listener, const char **project, struct arena *arena,
+                         struct error *err)
+{
+    *project = NULL;
+    return listener->is_ovn ? STATUS_OK : assigned_addresses_find_owner(sql, listener->address, project, arena, err);
+}
+
 /* ---- deriving the content from the rows ---- */
 
 /* The address of the instance `i` in the network ?1; ?2 says whether it is for IPv6. */
@@ -71,18 +79,26 @@ static bool is_ipv6(const struct listener *listener)
     " AND +a.network_id = ?1 AND iif(?2, a.ipv6, a.ipv4) IS NOT NULL ORDER BY a.device LIMIT 1)"
 
 /* Returns a new object that has, for the label of each row, its "row", its instance's "id" and "address", and the
- * "label" that it should have now, which is empty if it has ended. */
+ * "label" that it should have now, which is empty if it has ended. A target also ends when its instance leaves the
+ * project to which the listen address is assigned. */
 static json_t *load_targets(struct sql *sql, const struct listener *listener, struct error *err)
 {
+    const char *assignee = NULL;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (find_assignee(sql, listener, &assignee, &arena, err) != STATUS_OK) {
+        return NULL;
+    }
     json_t *targets = json_object();
-    struct sql_stmt *rows = sql_query(
-        sql,
-        "SELECT t.label, t.id, i.id, " INSTANCE_ADDRESS ","
-        " iif(p.id = ?3, '', p.name || '/') || coalesce(i.name, t.kept_name) FROM networks_targets AS t"
-        " LEFT JOIN instances AS i ON i.id = t.instance_id"
-        " LEFT JOIN projects AS p ON p.id = coalesce(i.project_id, t.kept_project_id)"
-        " WHERE t.forward_id = ?4 OR t.balancer_id = ?5",
-        "ioiii", listener->network, is_ipv6(listener), listener->project_id, listener->forward, listener->balancer);
+    struct sql_stmt *rows =
+        sql_query(sql,
+                  "SELECT t.label, t.id, i.id, " INSTANCE_ADDRESS ","
+                  " iif(p.id = ?3, '', p.name || '/') || coalesce(i.name, t.kept_name) FROM networks_targets AS t"
+                  " LEFT JOIN instances AS i ON i.id = t.instance_id"
+                  " LEFT JOIN projects AS p ON p.id = coalesce(i.project_id, t.kept_project_id)"
+                  " AND p.name = coalesce(?6, p.name) WHERE t.forward_id = ?4 OR t.balancer_id = ?5",
+                  "ioiiis", listener->network, is_ipv6(listener), listener->project_id, listener->forward,
+                  listener->balancer, assignee);
     while (sql_next(rows)) {
         json_object_set_new(targets, sql_text(rows, 0),
                             json_pack("{s:I,s:I,s:s,s:s}", "row", (json_int_t)sql_int(rows, 1), "id",
@@ -252,6 +268,11 @@ int targets_bind(struct sql *sql, const struct stored_network *network, const ch
     covey_assert(found.count > 0);
     json_auto_t *content = json_loads(found.items[0].stored_content, 0, NULL);
     json_auto_t *named = targets_find_named(content);
+    const char *assignee = NULL;
+    if (find_assignee(sql, &found.items[0], &assignee, &arena, err) != STATUS_OK ||
+        (assignee != NULL && assigned_addresses_check_targets(assignee, listen, content, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
     if (json_array_size(named) > 0 && !network->driver->spans_cluster) {
         error_set(err, STATUS_INVALID_ARGUMENT,
                   "Invalid target address \"%.130s\": only an overlay or an OVN network can name an instance",

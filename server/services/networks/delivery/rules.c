@@ -53,11 +53,6 @@ ProtobufCMessage *rules_read_content(const ProtobufCMessageDescriptor *descripto
     return read_content(descriptor, content, TARGETS_NAMED, arena, err);
 }
 
-enum target_form rules_form_for(const struct caller *caller, const struct stored_network *network)
-{
-    return network_shows_config(caller, network->project) ? TARGETS_NAMED : TARGETS_SUBSTITUTED;
-}
-
 char *acl_content(const Covey__V1__NetworkAcl *acl, struct arena *arena)
 {
     return rules_content(&acl->base, (const char *const[]){"description", "egress", "ingress", "config", NULL}, arena);

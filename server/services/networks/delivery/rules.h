@@ -26,8 +26,6 @@ Covey__V1__NetworkForward *forward_read_as(const char *address, const char *cont
                                            struct arena *arena, struct error *err);
 Covey__V1__NetworkLoadBalancer *balancer_read(const char *address, const char *content, enum target_form form,
                                               struct arena *arena, struct error *err);
-/* The form for a caller. One who may not see the network's configuration is not told the names of instances either. */
-enum target_form rules_form_for(const struct caller *caller, const struct stored_network *network);
 /* Checks that every ACL in a value of `security.acls`, which may be NULL, exists and can be applied in the network. */
 int acls_check(struct sql *sql, const struct stored_network *network, const char *list, struct arena *arena,
                struct error *err);
