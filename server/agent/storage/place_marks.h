@@ -8,11 +8,12 @@
 
 #define PLACE_MARKS ".covey-places" /* their directory in the pool */
 
-/* Returns the lineage, or "" if the mark is missing, unreadable or another owner's. `owner` has no spaces. */
-const char *place_marks__read(const char *volume, const char *owner, struct arena *arena);
-/* After a success, not even a power cut brings an earlier mark back. A mark that cannot be written, as in a full pool,
- * is removed instead. A later mark of the same owner stays. */
+/* Sets *lineage to "" if this owner has no mark. */
+int place_marks__read(const char *volume, const char *owner, struct arena *arena, const char **lineage,
+                      struct error *err);
+/* After a success, not even a power cut brings an earlier mark back. A later mark stays. */
 int place_marks__write(const char *volume, const char *owner, const char *lineage, struct error *err);
+/* Removes those of all owners. */
 void place_marks__remove(const char *volume);
 
 #endif

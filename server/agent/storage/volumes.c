@@ -432,6 +432,7 @@ int volumes__remove(struct host *host, const char *path, struct error *err)
         forget_removed(number);
         return status;
     }
+    place_marks__remove(path);
     return bases__drop(host, path, err);
 }
 
@@ -613,9 +614,6 @@ static int drop_volume(struct host *host, const char *path, bool as_spare, struc
         }
     } else if (why != ENOENT)
         status = error_errno(err, why, "Failed to remove the volume");
-    if (status == STATUS_OK) {
-        place_marks__remove(path);
-    }
     free(gone);
     return status;
 }

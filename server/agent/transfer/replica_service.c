@@ -3,6 +3,8 @@
 
 #include "covey/internal/v1/replica_copies.rpc.h"
 #include "disk_users.h"
+#include "proto/core/proc.h"
+#include "proto/core/time_units.h"
 #include "replica_changes.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/storage/drivers/xfs_reserve.h"
@@ -212,19 +214,36 @@ static int lend_reserve(struct rpc_call *call, const PoolSpec *request, Covey__V
 
 /* ---- places ---- */
 
-/* A volume that cannot be opened has no place. Whatever reads it next reports the cause. */
+/* Counts from the start of the first process, because the host may itself be a container. */
+static int64_t read_uptime_ms(void)
+{
+    struct proc_stat init;
+    struct timespec now;
+    if (!proc_read_stat(1, &init) || clock_gettime(CLOCK_BOOTTIME, &now) != 0) {
+        return 0;
+    }
+    return now.tv_sec * 1000 + now.tv_nsec / NS_PER_MS - (int64_t)init.start_ticks * 1000 / sysconf(_SC_CLK_TCK);
+}
+
+/* A volume that cannot be opened counts as missing. Whatever reads it next reports the cause. */
 static int read_places(struct rpc_call *call, const Covey__Internal__V1__PlacesRequest *request,
                        Covey__Internal__V1__Places **response, struct error *err, void *ud)
 {
     struct arena *arena = rpc_arena(call);
     Covey__Internal__V1__Places *out = *response = arena_alloc(arena, sizeof *out);
     covey__internal__v1__places__init(out);
-    out->n_lineages = request->n_volumes;
+    out->uptime_ms = read_uptime_ms();
+    out->n_lineages = out->n_exist = request->n_volumes;
     out->lineages = arena_alloc(arena, (out->n_lineages + 1) * sizeof(void *));
+    out->exist = arena_alloc(arena, (out->n_exist + 1) * sizeof *out->exist);
     for (size_t i = 0; i < request->n_volumes; i++) {
         AUTO(volume__close) struct opened_volume volume;
-        const bool exists = volume__open_local(ud, request->volumes[i], &volume, ERROR_IGNORED) == STATUS_OK;
-        out->lineages[i] = (char *)(exists ? place_marks__read(volume.path, request->owner, arena) : "");
+        const char *lineage = "";
+        out->exist[i] = volume__open_local(ud, request->volumes[i], &volume, ERROR_IGNORED) == STATUS_OK;
+        if (out->exist[i] && place_marks__read(volume.path, request->owner, arena, &lineage, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        out->lineages[i] = (char *)lineage;
     }
     return STATUS_OK;
 }

@@ -124,6 +124,9 @@ bool found_lacks_volume(const struct found_list *list, const struct found *root)
 int replica_search_rank(struct sql *sql, void *found_list, struct error *err);
 /* A write: creates the rows for that role. */
 int replica_search_write(struct sql *sql, void *found_list, struct buf *result, struct error *err);
+/* Searches the member's pools, and passes the list to `write`. A failure is only logged. Blocks. */
+void replica_search_pools(uint64_t member, char **pools, size_t count, db_write_fn write);
+void replica_search_register(void);
 
 /* ---- snapshot_search.c ---- */
 struct snapshot_search {

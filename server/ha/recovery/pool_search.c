@@ -321,25 +321,16 @@ static int finish_search(struct pool_search *in, struct error *err)
 static void list_later_replicas(const struct pool_search *searches, const bool *is_skipped, size_t count,
                                 struct arena *arena)
 {
-    Covey__Internal__V1__FindVolumesRequest request = COVEY__INTERNAL__V1__FIND_VOLUMES_REQUEST__INIT;
-    struct found_list found = {.arena = arena, .request = &request};
-    struct error err = ERROR_INIT;
-    request.pools = arena_alloc(arena, (count + 1) * sizeof(void *));
+    char **pools = (char **)arena_alloc(arena, (count + 1) * sizeof(void *));
+    size_t pool_count = 0;
     for (size_t i = 0; i < count; i++) {
         if (!is_skipped[i]) {
-            Covey__Internal__V1__SearchedPool *pool = arena_alloc(arena, sizeof *pool);
-            covey__internal__v1__searched_pool__init(pool);
-            pool->name = searches[i].pool->name;
-            request.pools[request.n_pools++] = pool;
-            found.member = searches[i].mark.member;
+            pools[pool_count++] = searches[i].pool->name;
         }
     }
-    if (request.n_pools > 0 &&
-        (found_search(&found, &err) != STATUS_OK ||
-         daemon_write(the_daemon, NULL, replica_search_write, &found, NULL, NULL, NULL, &err) != STATUS_OK)) {
-        log_warn("replica.search", "error=\"%s\"", err.text);
+    if (pool_count > 0) {
+        replica_search_pools(searches[0].mark.member, pools, pool_count, replica_search_write);
     }
-    found_free(&found);
 }
 
 /* ---- members ---- */
@@ -444,4 +435,5 @@ void pool_search_register(void)
         .name = "pool-search", .job = RECONCILE_NO_JOB, .member_limit = 1, .find = find_members, .run = run_pass};
     reconcile_add(&step);
     unsearched_set_search(search_once);
+    replica_search_register();
 }

@@ -1,12 +1,16 @@
 /* Each update gives a replica new volumes, so a recovered database lacks the current ones. A found replica is listed
  * again if it was made from the very volumes that its instance has: those are then at least as new, and an update may
- * replace it. Any other may be the only copy of its data, and is imported as a stopped copy. See found.h. */
+ * replace it. Any other may be the only copy of its data, and is imported as a stopped copy. A disk that has gone
+ * back to an older state has an earlier replica instead of the listed one, which the same search finds. See found.h. */
 #include "found.h"
 
+#include "proto/core/cleanup.h"
 #include "proto/core/json_text.h"
 #include "server/ha/replicas/lost_replicas.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/send_description.h"
+#include "server/ha/replicas/verify.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/lineages.h"
 #include "server/services/volumes/replica_exact.h"
@@ -17,6 +21,7 @@ struct owner {
     struct instance *instance; /* NULL if the replica cannot be listed */
     struct followers followers;
     const struct replica *former; /* its root on that member, or NULL */
+    bool is_earlier;              /* than that one, which the disk has lost by going back to an older state */
 };
 
 static json_t *own_part(const struct found *one)
@@ -49,6 +54,15 @@ static bool is_source_imported(const struct found_list *list, const struct found
     return false;
 }
 
+static bool has_all_volumes(const struct found_list *list, const struct found *root, const struct followers *followers)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < list->count; i++) {
+        count += found_is_part_of(&list->items[i], root);
+    }
+    return count >= followers->count && !found_lacks_volume(list, root);
+}
+
 static int load_owner(struct sql *sql, const struct found_list *list, const struct found *root, struct owner *out,
                       struct error *err)
 {
@@ -75,11 +89,17 @@ static int load_owner(struct sql *sql, const struct found_list *list, const stru
     for (size_t i = 0; i < count; i++) {
         out->former = replicas[i].snapshot == 0 ? &replicas[i] : out->former;
     }
+    const struct replica *former = out->former;
+    out->is_earlier = former != NULL && former->state == REPLICA_DAMAGED &&
+                      found_is_missing(list, root->member, former->pool_id, former->volume) &&
+                      lineage_contains(former->lineage, root->description.lineage) &&
+                      has_all_volumes(list, root, &out->followers);
     /* After an import, the former one is a copy of the data that was replaced. */
     const bool is_latest = out->former == NULL ||
                            lineage_compare(root->description.lineage, out->former->lineage) == LINEAGE_DESCENDANT ||
                            is_source_imported(list, root);
-    out->instance = is_latest && replicas_wanted(instance) > 0 ? instance : NULL; /* an unwanted one is deleted */
+    const bool is_wanted = replicas_wanted(instance) > 0; /* an unwanted one is deleted */
+    out->instance = (is_latest || out->is_earlier) && is_wanted ? instance : NULL;
     return STATUS_OK;
 }
 
@@ -241,11 +261,12 @@ static int adopt_lineage(struct sql *sql, const struct instance *instance, const
     return lost_replicas_continue(sql, instance, lineage_of_source(lineage, arena), arena, err);
 }
 
-static int list_replica(struct sql *sql, const struct found_list *list, const struct found *root, struct error *err)
+static int list_replica(struct sql *sql, const struct found_list *list, const struct found *root, bool only_earlier,
+                        struct error *err)
 {
     struct owner owner;
     const int status = load_owner(sql, list, root, &owner, err);
-    if (status != STATUS_OK || owner.instance == NULL ||
+    if (status != STATUS_OK || owner.instance == NULL || (only_earlier && !owner.is_earlier) ||
         (owner.former != NULL && str_eq(owner.former->volume, root->id))) {
         return status;
     }
@@ -253,7 +274,8 @@ static int list_replica(struct sql *sql, const struct found_list *list, const st
     if (adopt_lineage(sql, instance, root->description.lineage, list->arena, err) != STATUS_OK ||
         drop_former(sql, &owner, root->member, err) != STATUS_OK ||
         add_rows(sql, root, &(struct original){instance->id, instance->id, instance->pool_id, instance->member},
-                 list->arena, err) != STATUS_OK) {
+                 list->arena, err) != STATUS_OK ||
+        source_places_record(sql, root->id, (struct replica_sources){.ids = SOURCES_PRESENT}, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (const struct found *part = list->items; part != list->items + list->count; part++) {
@@ -269,13 +291,56 @@ static int list_replica(struct sql *sql, const struct found_list *list, const st
                          REPLICA_OUTDATED, err);
 }
 
-int replica_search_write(struct sql *sql, void *found_list, struct buf *result, struct error *err)
+static int list_replicas(struct sql *sql, const struct found_list *list, bool only_earlier, struct error *err)
 {
-    const struct found_list *list = found_list;
     for (const struct found *one = list->items; one != list->items + list->count; one++) {
-        if (one->kind == VOLUME_ROOT && one->role == FOUND_REPLICA && list_replica(sql, list, one, err) != STATUS_OK) {
+        if (one->kind == VOLUME_ROOT && one->role == FOUND_REPLICA &&
+            list_replica(sql, list, one, only_earlier, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     return STATUS_OK;
+}
+
+int replica_search_write(struct sql *sql, void *found_list, struct buf *result, struct error *err)
+{
+    return list_replicas(sql, found_list, false, err);
+}
+
+/* ---- a disk that has gone back to an older state ---- */
+
+/* Any other unlisted replica is one that an update is about to store. */
+static int write_earlier(struct sql *sql, void *found_list, struct buf *result, struct error *err)
+{
+    return list_replicas(sql, found_list, true, err);
+}
+
+void replica_search_pools(uint64_t member, char **pools, size_t count, db_write_fn write)
+{
+    AUTO(arena_clear) struct arena arena;
+    Covey__Internal__V1__FindVolumesRequest request = COVEY__INTERNAL__V1__FIND_VOLUMES_REQUEST__INIT;
+    struct found_list found = {.arena = &arena, .request = &request, .member = member};
+    struct error err = ERROR_INIT;
+    arena_init(&arena);
+    request.pools = arena_alloc(&arena, count * sizeof(void *));
+    for (; request.n_pools < count; request.n_pools++) {
+        Covey__Internal__V1__SearchedPool *pool = request.pools[request.n_pools] = arena_alloc(&arena, sizeof *pool);
+        covey__internal__v1__searched_pool__init(pool);
+        pool->name = pools[request.n_pools];
+    }
+    if (found_search(&found, &err) != STATUS_OK ||
+        (found.count > 0 && daemon_write(the_daemon, NULL, write, &found, NULL, NULL, NULL, &err) != STATUS_OK)) {
+        log_warn("replica.search", "error=\"%s\"", err.text);
+    }
+    found_free(&found);
+}
+
+static void search_earlier(uint64_t member, char **pools, size_t count)
+{
+    replica_search_pools(member, pools, count, write_earlier);
+}
+
+void replica_search_register(void)
+{
+    replicas_search_with(search_earlier);
 }

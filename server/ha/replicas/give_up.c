@@ -27,7 +27,8 @@ static void add_note(struct lost_objects *lost, const char *text)
 static int load_place(struct sql *sql, const struct lost_objects *lost, const struct instance *now,
                       struct backup_place *out, struct error *err)
 {
-    return backup_place_load(sql, now->id, lost->backup_ns / NS_PER_MS, lost->arena, out, err);
+    return backup_place_load(sql, (struct backup_place_key){now->id, lost->backup_volume, lost->backup_ns / NS_PER_MS},
+                             lost->arena, out, err);
 }
 
 static const char *describe_fate(const struct lost_objects *lost, const struct replica *root, struct backup_place place)

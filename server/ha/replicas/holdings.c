@@ -91,10 +91,14 @@ static int advise_newer_volumes(struct sql *sql, struct survey *survey, const st
         const struct holding volume = {.id = one->id, .project = one->project, .name = one->name, .pool = one->pool};
         struct newest_backup backup;
         char created[TIME_TEXT_SIZE];
-        if (find_backup(sql, &volume, arena, &backup, err) != STATUS_OK) {
+        bool is_newer = false;
+        if (find_backup(sql, &volume, arena, &backup, err) != STATUS_OK ||
+            newest_backup_compare(sql, (struct backup_place_key){object->id, one->id, backup.created_ms},
+                                  (struct backup_place_key){object->id, 0, set.created_ms}, arena, &is_newer,
+                                  err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (backup.created_ms > set.created_ms) {
+        if (is_newer) {
             const char *name = advice_word(arena_printf(arena, "%s/%s", one->pool, one->name), arena);
             object->advice =
                 arena_printf(survey->out->arena,
@@ -150,7 +154,7 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     struct newest_backup backup;
     const char *verb = NULL;
     if (find_backup(sql, object, arena, &backup, err) != STATUS_OK ||
-        newer_copies_compare_backup(sql, &backup, choice->chosen, arena, &verb, err) != STATUS_OK ||
+        newer_copies_compare_backup(sql, &backup, 0, choice->chosen, arena, &verb, err) != STATUS_OK ||
         lost_host_fences(sql, instance, &fenced, err) != STATUS_OK ||
         lost_host_loss_s(sql, instance->member, replica_date_ns(replica), &seconds, err) != STATUS_OK ||
         replica_choice_sharers(sql, choice, &sharers, arena, err) != STATUS_OK) {
@@ -162,7 +166,8 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
     for (size_t i = 0; i < choice->flaws.count; i++) {
         cost = arena_printf(arena, "%s %s.", cost, choice->flaws.items[i]);
     }
-    if (newer_copies_add_replicas(sql, instance, replica, NULL, arena, &cost, err) != STATUS_OK) {
+    if (newer_copies_add_replicas(sql, instance, replica, NULL, arena, &cost, err) != STATUS_OK ||
+        newer_copies_add_volume_backups(sql, choice->chosen, arena, &cost, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (verb != NULL) {

@@ -10,7 +10,6 @@
 #include "server/ha/replicas/rules.h"
 #include "server/model/instances/instance_type.h"
 #include "server/model/keys/project_name.h"
-#include "server/services/volumes/backup_places.h"
 
 enum { RFC3339_SIZE = 40 };
 
@@ -29,10 +28,10 @@ int newer_copies_add_replicas(struct sql *sql, const struct instance *instance, 
         char taken[TIME_TEXT_SIZE];
         if (survivors == NULL || members_contain(survivors->ids, survivors->count, root->member)) {
             *text = arena_printf(arena,
-                                 "%s The replica of %s on %s has data that the one on %s lacks, and would stay as a "
+                                 "%s The replica of %s on %s %s data that the one on %s lacks, and would stay as a "
                                  "-lost copy.",
                                  *text, time_text_utc(replica_date_ns(root) / NS_PER_S, taken), root->location,
-                                 chosen->location);
+                                 root->state == REPLICA_DAMAGED ? "may have" : "has", chosen->location);
         }
     }
     return STATUS_OK;
@@ -69,27 +68,37 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
     "SELECT count(*) FROM " table " WHERE id = ?1 AND creation_date <= ?2 AND NOT EXISTS (SELECT 1 FROM " table        \
     " WHERE id = ?3)"
 
-/* Times decide only where lineages cannot, as between the backups of a volume. */
+/* Times decide only where lineages cannot. */
+int newest_backup_compare(struct sql *sql, struct backup_place_key one, struct backup_place_key other,
+                          struct arena *arena, bool *is_newer, struct error *err)
+{
+    struct backup_place first = {}, second = {};
+    if (backup_place_load(sql, one, arena, &first, err) != STATUS_OK ||
+        backup_place_load(sql, other, arena, &second, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const enum lineage_relation relation = lineage_compare(first.lineage, second.lineage);
+    const bool is_earlier = relation == LINEAGE_ANCESTOR || lineage_succeeds(second.lineage, first.lineage);
+    const bool is_later = relation == LINEAGE_DESCENDANT || lineage_succeeds(first.lineage, second.lineage);
+    *is_newer = is_later || (!is_earlier && one.created_ms > other.created_ms);
+    return STATUS_OK;
+}
+
 static int choose_among_targets(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
                                 struct newest_backup *out, struct error *err)
 {
     struct newest_backup *backups = NULL;
-    const char *lineage = NULL;
+    const int64_t volume = name->kind == STORED_VOLUME ? id : 0, instance = volume == 0 ? id : 0;
     const size_t count = inventory_list_newest(name->kind, id, name->name, arena, &backups);
-    *out = (struct newest_backup){};
-    for (size_t i = 0; i < count; i++) {
-        struct backup_place place = {};
-        if (name->kind == STORED_INSTANCE &&
-            backup_place_load(sql, id, backups[i].created_ms, arena, &place, err) != STATUS_OK) {
+    *out = count > 0 ? backups[0] : (struct newest_backup){};
+    for (size_t i = 1; i < count; i++) {
+        bool is_newer = false;
+        if (newest_backup_compare(sql, (struct backup_place_key){instance, volume, backups[i].created_ms},
+                                  (struct backup_place_key){instance, volume, out->created_ms}, arena, &is_newer,
+                                  err) != STATUS_OK) {
             return (int)err->code;
         }
-        const enum lineage_relation relation = lineage_compare(place.lineage, lineage);
-        const bool is_earlier = relation == LINEAGE_ANCESTOR || lineage_succeeds(lineage, place.lineage);
-        const bool is_later = relation == LINEAGE_DESCENDANT || lineage_succeeds(place.lineage, lineage);
-        if (is_later || (!is_earlier && backups[i].created_ms > out->created_ms)) {
-            *out = backups[i];
-            lineage = place.lineage;
-        }
+        *out = is_newer ? backups[i] : *out;
     }
     return STATUS_OK;
 }
@@ -122,7 +131,7 @@ const char *backup_before_option(int64_t before_ms, struct arena *arena)
     return before_ms != 0 ? arena_printf(arena, " --before %s", before) : "";
 }
 
-int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *backup,
+int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *backup, int64_t volume,
                                 const struct replica_status *chosen, struct arena *arena, const char **verb,
                                 struct error *err)
 {
@@ -131,7 +140,8 @@ int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *bac
     if (chosen->lossless || backup->target == NULL) {
         return STATUS_OK;
     }
-    if (backup_place_load(sql, chosen->replica->instance, backup->created_ms, arena, &place, err) != STATUS_OK) {
+    const struct backup_place_key key = {chosen->replica->instance, volume, backup->created_ms};
+    if (backup_place_load(sql, key, arena, &place, err) != STATUS_OK) {
         return (int)err->code;
     }
     const enum lineage_relation relation = lineage_compare(place.lineage, chosen->replica->lineage);
@@ -143,26 +153,60 @@ int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *bac
     return STATUS_OK;
 }
 
-/* The command keeps its meaning when the instance gets further backups, which have the replica's data. */
-int newer_copies_add_backup(struct sql *sql, const struct instance *instance, const struct replica_status *chosen,
-                            struct arena *arena, const char **text, struct error *err)
+/* `volume` is 0 for the instance. The command keeps its meaning when further backups have the replica's data. */
+static int add_backup(struct sql *sql, const struct stored_name *name, int64_t volume,
+                      const struct replica_status *chosen, struct arena *arena, const char **text, struct error *err)
 {
-    const struct stored_name name = {.kind = STORED_INSTANCE, .project = instance->project, .name = instance->name};
     struct newest_backup backup = {};
     char created[TIME_TEXT_SIZE];
     const char *verb = NULL;
-    if (newest_backup_find(sql, &name, instance->id, arena, &backup, err) != STATUS_OK ||
-        newer_copies_compare_backup(sql, &backup, chosen, arena, &verb, err) != STATUS_OK) {
+    if (newest_backup_find(sql, name, volume != 0 ? volume : chosen->replica->instance, arena, &backup, err) !=
+            STATUS_OK ||
+        newer_copies_compare_backup(sql, &backup, volume, chosen, arena, &verb, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (verb == NULL) {
         return STATUS_OK;
     }
+    const char *source =
+        volume != 0 ? advice_word(arena_printf(arena, "%s/%s", name->pool, name->name), arena) : name->name;
     *text = arena_printf(arena,
-                         "%s Its backup of %s in %s %s newer than the replica on %s; \"covey backup restore %s %s "
-                         "%.56s-backup%s%s\" restores a copy.",
-                         *text, time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
-                         chosen->replica->location, advice_word(backup.target, arena), instance->name, instance->name,
-                         project_option(instance->project, arena), backup_before_option(backup.created_ms + 1, arena));
+                         "%s %s of %s in %s %s newer than the replica on %s; \"covey backup restore %s %s "
+                         "%s%s%s\" restores a copy.",
+                         *text, volume != 0 ? arena_printf(arena, "The backup of volume %s", source) : "Its backup",
+                         time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
+                         chosen->replica->location, advice_word(backup.target, arena), source,
+                         advice_word(arena_printf(arena, "%.56s-backup", name->name), arena),
+                         project_option(name->project, arena), backup_before_option(backup.created_ms + 1, arena));
     return STATUS_OK;
+}
+
+int newer_copies_add_volume_backups(struct sql *sql, const struct replica_status *chosen, struct arena *arena,
+                                    const char **text, struct error *err)
+{
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT v.id, p.name, o.name, v.name FROM storage_volumes v JOIN projects p ON p.id = v.project_id"
+                  " JOIN storage_pools o ON o.id = v.storage_pool_id WHERE v.id IN (SELECT storage_volume_id"
+                  " FROM instances_backup_places WHERE instance_id = ?1) ORDER BY 3, 4",
+                  "i", chosen->replica->instance);
+    while (sql_next(row)) {
+        const struct stored_name name = {
+            .kind = STORED_VOLUME, .project = sql_text(row, 1), .pool = sql_text(row, 2), .name = sql_text(row, 3)};
+        if (add_backup(sql, &name, sql_int(row, 0), chosen, arena, text, err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(row, err);
+}
+
+int newer_copies_add_backup(struct sql *sql, const struct instance *instance, const struct replica_status *chosen,
+                            struct arena *arena, const char **text, struct error *err)
+{
+    const struct stored_name name = {.kind = STORED_INSTANCE, .project = instance->project, .name = instance->name};
+    if (add_backup(sql, &name, 0, chosen, arena, text, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return newer_copies_add_volume_backups(sql, chosen, arena, text, err);
 }

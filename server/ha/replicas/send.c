@@ -62,6 +62,7 @@ struct sending {
     char source[37]; /* the snapshot that is sent */
     struct replica_date date;
     const char *lineage; /* of that snapshot */
+    struct replica_sources sources;
     const char *consistency;
     struct sent_volumes volumes;
     Covey__Internal__V1__SnapshotVolumeRequest snapshot;
@@ -417,7 +418,8 @@ static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct e
     }
     if (replica_date_check(sql, now, &to->in->date, err) != STATUS_OK || drop_former(sql, to, err) != STATUS_OK ||
         transfer_claim(sql, transfer, err) != STATUS_OK ||
-        insert_replica(sql, to, &transfer->volume, err) != STATUS_OK) {
+        insert_replica(sql, to, &transfer->volume, err) != STATUS_OK ||
+        source_places_record(sql, transfer->volume.target->id, to->in->sources, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < transfer->snapshot_count; i++) {
@@ -625,7 +627,7 @@ static int send_to_targets(struct sending *in, struct error *err)
     }
     if (op_check_cancelled(in->op, err) != STATUS_OK || check_not_held(in, err) != STATUS_OK ||
         snapshot_source(in, err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK ||
-        send_place_advance(in->op, in->instance, &in->snapshot, in->lineage, err) != STATUS_OK ||
+        send_place_advance(in->op, in->instance, &in->snapshot, in->lineage, &in->sources, err) != STATUS_OK ||
         keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -5,9 +5,10 @@
 
 #include "server/services/instances/move/source_places.h"
 
-/* Call it after `sent` has been captured, and before any replica is changed. If a disk has gone back to an older state,
- * the newer replicas become `-lost` instances, and the result is ABORTED: the update must start again. */
+/* Call it after `sent` has been captured, and before any replica is changed. If a disk may have gone back to an older
+ * state, the newer replicas become `-lost` instances, and the result is ABORTED: the update must start again. */
 int send_place_advance(struct op *op, const struct instance *instance,
-                       const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage, struct error *err);
+                       const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage,
+                       struct replica_sources *sources, struct error *err);
 
 #endif

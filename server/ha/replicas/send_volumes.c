@@ -41,21 +41,6 @@ int replica_copy_spec(struct sql *sql, const VolumeSpec *live, int64_t pool, uin
     return pool_spec_of(sql, pool, member, &copy->pool, arena, err);
 }
 
-VolumeSpec *replica_source_spec(const struct replica_parts *parts, const VolumeSpec *live, int64_t of, int64_t taken_ns,
-                                struct arena *arena)
-{
-    for (size_t i = 0; i < parts->count; i++) {
-        const struct replica_part *part = &parts->items[i];
-        if (part->kind == PART_SOURCE && part->of == of && part->taken_ns == taken_ns) {
-            VolumeSpec *source = arena_memdup(arena, live, sizeof *live);
-            source->kind = VOLUME_SNAPSHOT;
-            source->id = (char *)part->volume;
-            return source;
-        }
-    }
-    return NULL;
-}
-
 /* ---- the source ---- */
 
 static int load_volume(struct sql *sql, const struct volume *volume, struct arena *arena, struct sent_volume *out,

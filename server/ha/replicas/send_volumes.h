@@ -51,11 +51,6 @@ bool replica_keeps_base(const Covey__Internal__V1__PoolSpec *pool);
 /* Inside a transaction: describes the copy `id` of a root or custom volume, as `member` knows it. */
 int replica_copy_spec(struct sql *sql, const Covey__Internal__V1__VolumeSpec *live, int64_t pool, uint64_t member,
                       const char *id, struct arena *arena, Covey__Internal__V1__VolumeSpec **out, struct error *err);
-/* Describes the hidden snapshot of the custom volume `of` (0: the root) from which the replicas with this date were
- * made. Returns NULL if it was not kept. */
-Covey__Internal__V1__VolumeSpec *replica_source_spec(const struct replica_parts *parts,
-                                                     const Covey__Internal__V1__VolumeSpec *live, int64_t of,
-                                                     int64_t taken_ns, struct arena *arena);
 /* Fetches the volume of a replica and its new snapshots, as differences wherever that is possible. */
 int replica_fetch(struct transfer *transfer, struct error *err);
 

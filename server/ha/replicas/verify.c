@@ -17,7 +17,9 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/storage/volume_disks.h"
 #include "server/services/instances/move/replica_swap.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/transfer/transfer.h"
+#include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/replica_exact.h"
 #include "usability.h"
 
@@ -490,22 +492,73 @@ struct probe_round {
     size_t count;
     uint64_t *silent; /* members that are not asked again */
     size_t silent_count;
+    uint64_t member;    /* 0 = all */
+    bool is_incomplete; /* a copy could not be checked */
+    struct lacking_pool {
+        uint64_t member;
+        char *name;
+    } * lacking; /* each lacks a listed volume */
+    size_t lacking_count;
 };
+
+static void (*search_earlier)(uint64_t member, char **pools, size_t count);
+
+void replicas_search_with(void (*search)(uint64_t member, char **pools, size_t count))
+{
+    search_earlier = search;
+}
+
+static void note_lacking(struct probe_round *round, uint64_t member, const char *pool)
+{
+    for (size_t i = 0; i < round->lacking_count; i++) {
+        if (round->lacking[i].member == member && str_eq(round->lacking[i].name, pool)) {
+            return;
+        }
+    }
+    round->lacking = arena_grow(&round->arena, round->lacking, round->lacking_count, sizeof *round->lacking);
+    round->lacking[round->lacking_count++] = (struct lacking_pool){member, arena_strdup(&round->arena, pool)};
+}
+
+/* A replica may have volumes in several pools, so each member gets one search. */
+static void search_lacking(struct probe_round *round)
+{
+    char **pools = (char **)arena_alloc(&round->arena, (round->lacking_count + 1) * sizeof(void *));
+    for (size_t i = 0; i < round->lacking_count; i++) {
+        const uint64_t member = round->lacking[i].member;
+        size_t count = 0;
+        for (size_t k = i; k < round->lacking_count && member != 0; k++) {
+            if (round->lacking[k].member == member) {
+                pools[count++] = round->lacking[k].name;
+                round->lacking[k].member = 0;
+            }
+        }
+        if (count > 0) {
+            search_earlier(member, pools, count);
+        }
+    }
+}
 
 static void probe_copy(struct probe_round *round, struct verification *in, struct comparison *one)
 {
     const uint64_t member = one->replica->member;
     struct error why = ERROR_INIT;
-    if (one->is_snapshot || one->copy == NULL || one->replica->state == REPLICA_DAMAGED ||
+    if (one->is_snapshot || one->copy == NULL || (round->member != 0 && round->member != member) ||
         !member_online(the_daemon, member) || members_contain(round->silent, round->silent_count, member)) {
         return;
     }
-    const int status = replica_check_files(to_agent(member, in->arena, PROBE_MS), one->copy,
-                                           replica_part_is_empty(one->replica, 0), &why);
+    const struct agent_route route = to_agent(member, in->arena, PROBE_MS);
+    int status = replica_check_files(route, one->copy, replica_part_is_empty(one->replica, 0), &why);
+    if (status == STATUS_NOT_FOUND) {
+        note_lacking(round, member, one->copy->pool->name);
+    } else if (status == STATUS_OK) {
+        status = source_places_check_kept(route, one->replica, one->copy, in->arena, &why);
+    }
+    const bool is_lost = status == STATUS_NOT_FOUND || status == STATUS_DATA_LOSS;
+    round->is_incomplete = round->is_incomplete || (status != STATUS_OK && !is_lost);
     if (status == STATUS_UNAVAILABLE || status == STATUS_DEADLINE_EXCEEDED) {
         round->silent = arena_grow(&round->arena, round->silent, round->silent_count, sizeof member);
         round->silent[round->silent_count++] = member;
-    } else if (status == STATUS_NOT_FOUND || status == STATUS_DATA_LOSS) {
+    } else if (is_lost && one->replica->state != REPLICA_DAMAGED) {
         in->current = one;
         if (daemon_write(the_daemon, NULL, write_difference, in, NULL, NULL, NULL, ERROR_IGNORED) == STATUS_OK) {
             log_warn("replicas.damaged", "instance=%s member=%s error=\"%s\"", in->instance->name,
@@ -537,6 +590,7 @@ static void run_probes(struct probe_round *round)
         }
         arena_clear(&arena);
     }
+    search_lacking(round);
 }
 
 void replicas_probe(const char *project, const char *name)
@@ -548,26 +602,36 @@ void replicas_probe(const char *project, const char *name)
     arena_clear(&round.arena);
 }
 
+/* After a recovery of the database, the search of a member's pools takes the place of this one. */
 static int read_replicated(struct sql *sql, void *ud, struct error *err)
 {
+    struct probe_round *round = ud;
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT p.name, i.name FROM instances i JOIN projects p ON p.id = i.project_id"
-                                      " WHERE i.id IN (SELECT instance_id FROM instances_replicas)",
-                                      "");
+                                      " WHERE i.id IN (SELECT instance_id FROM instances_replicas"
+                                      " WHERE ?1 = 0 OR (node_id = ?1 AND " IN_SEARCHED_POOL "))",
+                                      "i", (int64_t)round->member);
     while (sql_next(rows)) {
-        add_request(ud, sql_text(rows, 0), sql_text(rows, 1));
+        add_request(round, sql_text(rows, 0), sql_text(rows, 1));
     }
     return sql_done(rows, err);
 }
 
-void replicas_probe_all(void)
+bool replicas_probe_member(uint64_t member)
 {
-    struct probe_round round = {0};
+    struct probe_round round = {.member = member};
     arena_init(&round.arena);
-    if (daemon_read(the_daemon, DB_LOCAL, read_replicated, &round, NULL, ERROR_IGNORED) == STATUS_OK) {
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_replicated, &round, NULL, ERROR_IGNORED);
+    if (status == STATUS_OK) {
         run_probes(&round);
     }
     arena_clear(&round.arena);
+    return status == STATUS_OK && !round.is_incomplete;
+}
+
+void replicas_probe_all(void)
+{
+    replicas_probe_member(0);
 }
 
 /* ---- the operation ---- */
@@ -733,4 +797,5 @@ int verify_instance_replicas(struct rpc_call *call, const Request *request, Cove
 void verify_register(void)
 {
     op_register(&verify_kind);
+    returned_disks_register();
 }

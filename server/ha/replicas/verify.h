@@ -13,9 +13,17 @@ struct sent_volumes;
 Api_Replicas_VerifyInstanceReplicas verify_instance_replicas;
 void verify_register(void);
 /* Asks the members whether the instance's replicas have their root and volumes, and marks those that do not as damaged.
- * Reads no contents. A replica that cannot be checked keeps its state. Blocks. */
+ * If the disk has an earlier replica instead, that one is listed. Reads no contents. A replica that cannot be checked
+ * keeps its state. Blocks. */
 void replicas_probe(const char *project, const char *name);
 void replicas_probe_all(void);
+/* The same for the replicas on one member. Returns whether all could be checked. */
+bool replicas_probe_member(uint64_t member);
+/* At startup: server/ha/recovery supplies the search for those earlier replicas in a member's pools. */
+void replicas_search_with(void (*search)(uint64_t member, char **pools, size_t count));
+
+/* ---- returned_disks.c ---- */
+void returned_disks_register(void);
 
 /* ---- digests.c ---- */
 /* Inside a transaction: the digest of the custom volume `of`, or (0) of the root, when it was last read for this

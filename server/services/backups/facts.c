@@ -59,8 +59,10 @@ struct placing {
 static int count_replicas(struct sql *sql, void *ud, struct error *err)
 {
     struct placing *in = ud;
-    return sql_get_int(sql, &in->replicas, err, "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1", "i",
-                       in->row->instance);
+    return sql_get_int(sql, &in->replicas, err,
+                       "SELECT (SELECT count(*) FROM instances_replicas WHERE instance_id = ?1) + count(*)"
+                       " FROM instances_replicas_parts WHERE storage_volume_id = nullif(?2, 0)",
+                       "ii", in->row->instance, in->row->volume);
 }
 
 static int write_place(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -99,7 +101,7 @@ int facts_begin(const struct bucket *bucket, struct backup_set *set, struct aren
         last->facts.other_volumes = count_other_volumes(set);
     }
     last->facts.holds_rehearsed = rehearsed.holds;
-    return last->owner.instance != NULL ? take_place(&last->row, arena, err) : STATUS_OK;
+    return take_place(&last->row, arena, err);
 }
 
 /* ---- silent changes ---- */

@@ -5,7 +5,7 @@
 #include "set.h"
 
 /* Before the set is captured: sets the facts of its parts that do not depend on their data, and records the lineage of
- * an instance's backup. */
+ * the backup. */
 int facts_begin(const struct bucket *bucket, struct backup_set *set, struct arena *arena, struct error *err);
 /* After the part was read, and before it is stored: completes its facts, and stores them in the target. */
 int facts_store(struct op *op, const struct bucket *bucket, struct backup_part *part, struct error *err);

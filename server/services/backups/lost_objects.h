@@ -23,7 +23,8 @@ struct lost_objects { /* everything lives in `arena` */
     const struct instance *instance; /* or NULL */
     struct volume *volumes;
     size_t volume_count;
-    int64_t backup_ns; /* the time of the backup that replaces them, or 0 */
+    int64_t backup_ns;     /* the time of the backup that replaces them, or 0 */
+    int64_t backup_volume; /* for `keep_replicas`: the volume that is restored without the instance, or 0 */
     bool host_is_off;
     const struct caller *requestor;
 

@@ -3,6 +3,7 @@
 
 #include "lineages.h"
 #include "proto/core/cleanup.h"
+#include "replica_parts.h"
 #include "server/model/backups/consistency.h"
 #include <inttypes.h>
 #include <string.h>
@@ -73,4 +74,20 @@ Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer,
         spec->instance = arena_printf(arena, REPLICA_NAME_PREFIX "%s", id);
     }
     return spec;
+}
+
+Covey__Internal__V1__VolumeSpec *replica_source_spec(const struct replica_parts *parts,
+                                                     const Covey__Internal__V1__VolumeSpec *live, int64_t of,
+                                                     int64_t taken_ns, struct arena *arena)
+{
+    for (size_t i = 0; i < parts->count; i++) {
+        const struct replica_part *part = &parts->items[i];
+        if (part->kind == PART_SOURCE && part->of == of && part->taken_ns == taken_ns) {
+            Covey__Internal__V1__VolumeSpec *source = arena_memdup(arena, live, sizeof *live);
+            source->kind = VOLUME_SNAPSHOT;
+            source->id = (char *)part->volume;
+            return source;
+        }
+    }
+    return NULL;
 }

@@ -20,5 +20,11 @@ bool replica_part_is_empty(const struct replica *root, int64_t of);
 int replica_insert(struct sql *sql, const struct replica *row, bool exact, struct error *err);
 /* Describes the replica `id` of the transfer's volume, as its destination knows it. */
 Covey__Internal__V1__VolumeSpec *replica_volume(const struct transfer *transfer, const char *id);
+struct replica_parts;
+/* Describes the hidden snapshot of the custom volume `of` (0: the root) from which the replicas with this date were
+ * made. Returns NULL if it was not kept. */
+Covey__Internal__V1__VolumeSpec *replica_source_spec(const struct replica_parts *parts,
+                                                     const Covey__Internal__V1__VolumeSpec *live, int64_t of,
+                                                     int64_t taken_ns, struct arena *arena);
 
 #endif

@@ -10,8 +10,8 @@ from lost_hosts import NO_HEALING, add_target, advice, lose, marks, start, volum
 from lost_hosts import launch as launch_marked
 from moving import create_pool
 from older_databases import assert_snapshots, checksums, checksums_of_copy, launch, snapshot, write
-from replicated import (HEALING, SECONDS, fails, forecast, locations, problems, replicas, settle, start_cluster,
-                        wait_for_updates)
+from replicated import (HEALING, SECONDS, create, fails, forecast, locations, problems, replicas, settle,
+                        start_cluster, wait_for_updates)
 
 
 class Lab:
@@ -215,6 +215,42 @@ def newer_copy_is_found_although_the_clock_went_back():
     assert first.covey("file", "pull", "replica-last-lost2/mark", "-").stdout == "late\n"
     assert marks(first, "backup-last") == ["late", "late"]
     assert first.rest.get("/1.0/instances/partial-lost2/snapshots")
+
+
+@test(400, cost="long")
+def newer_backup_of_a_volume_is_found_although_the_clock_went_back():
+    clock = Clock()
+    os.environ["COVEY_TEST_CLOCK_OFFSET_S"] = f"@{clock.path}"
+    first, _, home = start(NO_HEALING)
+    names = "backup-last", "replica-last", "idle"
+    for name in names:
+        create(home, name, "-c", "volumes.follow=true", count=1)
+        home.covey("storage", "volume", "create", "default", name, "--target", home.name)
+        home.covey("storage", "volume", "attach", "default", name, name, "/data")
+    settle(home)
+    wait_until(lambda: sends_nothing(first, "idle"), SECONDS, "an update that sends nothing")
+    for name in "replica-last", "idle":
+        first.covey("backup", "create", "off", f"default/{name}")
+    assert sends_nothing(first, "idle")
+
+    clock.set(17)
+    for name in names[:2]:
+        first.covey("storage", "volume", "file", "push", "-", "default", f"{name}/mark", stdin="earlier")
+        first.covey("replica", "update", name)
+    wait_for_updates(first)
+    first.covey("config", "set", "backup-last", "replica.schedule=@never")
+    first.covey("storage", "volume", "file", "push", "-", "default", "backup-last/mark", stdin="late")
+    first.covey("backup", "create", "off", "default/backup-last")
+    lose(first, home)
+
+    plans = [" ".join(first.covey("replica", "promote", name, "--host-is-off", "--dry-run").stdout.split())
+             for name in names]
+    assert "The backup of volume" not in plans[1] + plans[2], plans
+    assert "The backup of volume default/backup-last" in advice(first, "backup-last back from its replica")
+    command = re.search(r'in off is newer than the replica on \S+ "covey (backup restore [^"]+)"', plans[0])
+    assert command, plans[0]
+    first.covey(*shlex.split(command[1]))
+    assert first.covey("storage", "volume", "file", "pull", "default", "backup-last-backup/mark", "-").stdout == "late"
 
 
 @test(400, cost="long")

@@ -1,9 +1,10 @@
 """A host returns with an older state of a data disk. The newer replicas stay as -lost copies, and only then."""
 import os
+import shutil
 import subprocess
 
 from harness import main, needs_covey, test, wait_until
-from lost_hosts import NO_HEALING
+from lost_hosts import NO_HEALING, lose
 from moving import create_pool
 from replicated import SECONDS, create, fails, locations, problems, replicas, settle, start_cluster, wait_for_updates
 
@@ -32,13 +33,17 @@ def write(member, text, *names):
     wait_for_updates(member)
 
 
-def copy_while_off(asked, home, source, target):
+def copy_disk(home, source, target):
     home.expected_down = True
     home.admin("shutdown", "--force")  # unmounts the pools
     home.process.wait(SECONDS)
     subprocess.run(["cp", "--sparse=always", source, f"{target}.new"], check=True)
     os.rename(f"{target}.new", target)
     home.start()
+
+
+def copy_while_off(asked, home, source, target):
+    copy_disk(home, source, target)
     wait_until(lambda: asked.members()[home.name]["status"] == "Online" and not locations(asked, "Error"), SECONDS,
                "the member's return")
 
@@ -46,21 +51,27 @@ def copy_while_off(asked, home, source, target):
 @test(400, cost="slow")
 def older_disk_does_not_overwrite_newer_replicas():
     first, home = start()
-    names = "db", "web", "calm"
+    names = "db", "web", "calm", "moved", "unsent"
     disk, saved = f"{home.dir}/disks/fast.img", f"{home.dir}/older.img"
-    write(first, "old", *names)
+    create(first, "moved", "--storage", "fast", count=1)
+    create(home, "unsent", "--storage", "fast", count=0)
+    write(first, "old", *names[:-1])
+    first.covey("move", "moved", "--target", home.name)
     copy_while_off(first, home, disk, saved)
+    first.covey("config", "set", "unsent", "replica.members=1")
     write(first, "new", *names)
     assert sorted(locations(first)) == sorted(names)
     copy_while_off(first, home, saved, disk)
 
-    fails(first, "has gone back to an older state", "move", "db", "--target", first.name)
+    for name in "db", "unsent":
+        fails(first, "have gone back to an older state", "move", name, "--target", first.name)
     for text in "later", "last":
         write(first, text, *names)
-    assert sorted(locations(first)) == ["calm", "db", "db-lost2", "db-lost3", "web", "web-lost2"], locations(first)
-    for copy in "db-lost2", "db-lost3":
+    copies = "db-lost2", "db-lost3", "moved-lost2", "unsent-lost2"
+    assert set(locations(first)) == {*names, *copies, "web-lost2"}, locations(first)
+    for copy in copies:
         assert first.covey("file", "pull", f"{copy}/note", "-").stdout == "new"
-        assert f'"{copy}"' in first.covey("info", "db").stdout
+        assert f'"{copy}"' in first.covey("info", copy.split("-")[0]).stdout
     assert first.covey("storage", "volume", "file", "pull", "fast", "data-lost2/note", "-").stdout == "new"
     assert any('instance "db" lacks' in one for one in problems(first, "lost-copy"))
     assert len(replicas(first, "db")) == 2
@@ -89,13 +100,90 @@ def older_data_on_request_is_no_older_disk():
     wait_for_updates(first)
     write(first, "promoted", "db")
 
-    # A directory under its temporary name makes the write of a mark fail, as a full pool does.
+    # A directory under its temporary name keeps a mark from being replaced, as a full pool does.
     marks = f"{home.dir}/storage-pools/default/.covey-places"
     for mark in os.listdir(marks):
         os.mkdir(f"{marks}/{mark}.tmp")
-    for text in "unmarked", "still unmarked":
+    for text in "overwritten", "overwritten again":
         write(first, text, "calm")
     assert sorted(locations(first)) == ["calm", "db", "db-lost", "web"], locations(first)
+
+
+def pretend_a_boot(member):
+    """All replicas are then older than their sources' last boot."""
+    member.admin("sql", "global", "UPDATE instances_replicas SET ahead = taken_date - 1")
+
+
+@test(400, cost="long")
+def unmarked_replicas_are_replaced_only_on_evidence():
+    first, home = start()
+    default, fast = (f"{home.dir}/storage-pools/{pool}/.covey-places" for pool in ("default", "fast"))
+
+    def pretend_an_upgrade():
+        first.admin("sql", "global", "UPDATE instances_replicas SET sources = '*', is_marked = 0")
+        for marks in default, fast:
+            shutil.rmtree(marks)
+
+    # The daemon's restart suffices to get the marks.
+    write(first, "old", "db", "calm")
+    pretend_an_upgrade()
+    home.kill()
+    home.start()
+    wait_until(lambda: os.path.isdir(default) and sum(not one.endswith(".tmp") for one in os.listdir(default)) == 2,
+               SECONDS, "the marks of both roots")
+    pretend_a_boot(first)
+    write(first, "marked", "calm")
+
+    # No mark can be created in the default pool. The other pool has the snapshot that was sent.
+    pretend_an_upgrade()
+    open(default, "w").close()
+    for text in "same boot", "last":
+        write(first, text, "calm")
+    pretend_a_boot(first)
+    write(first, "new", "db")
+    assert sorted(locations(first)) == ["calm", "db", "web"], locations(first)
+    write(first, "doubtful", "calm")
+    assert sorted(locations(first)) == ["calm", "calm-lost2", "db", "web"], locations(first)
+    assert first.covey("file", "pull", "calm-lost2/note", "-").stdout == "last"
+
+
+@test(400, cost="long")
+def replicas_on_an_older_disk_are_listed_as_they_are():
+    needs_covey("LXD has no replicas")
+    cluster = start_cluster(NO_HEALING)
+    first, second, home = cluster
+    create_pool(cluster, "fast", "xfs")
+    create(home, "db", "--storage", "fast", "-c", "volumes.follow=true")
+    home.covey("storage", "volume", "create", "fast", "data", "--target", home.name)
+    home.covey("storage", "volume", "attach", "fast", "data", "db", "/data")
+    create(second, "moved", "--storage", "fast")
+    settle(home)
+    disk, saved = f"{second.dir}/disks/fast.img", f"{second.dir}/older.img"
+    first.covey("storage", "volume", "file", "push", "-", "fast", "data/note", stdin="old")
+    write(first, "old", "db", "moved")
+    copy_while_off(first, second, disk, saved)
+    settle(first)
+    first.covey("storage", "volume", "file", "push", "-", "fast", "data/note", stdin="new")
+    write(first, "new", "db", "moved")
+    first.covey("move", "moved", "--target", home.name)
+    wait_for_updates(first)
+    assert replicas(first, "moved")[second.name]["usable"]
+    newest = replicas(first, "db")[second.name]["taken_at"]
+    lose(first, home)
+    copy_disk(second, saved, disk)
+
+    def is_listed_as_it_is():
+        if first.covey("replica", "list", "db", check=False).returncode != 0:
+            return False
+        db, moved = replicas(first, "db")[second.name], replicas(first, "moved")[second.name]
+        return db["usable"] and db["taken_at"] < newest and "differs" in moved["problem"]
+    wait_until(is_listed_as_it_is, SECONDS, "the replicas that the disk has", every=1)
+    wait_until(lambda: first.members()[home.name]["status"] != "Online", SECONDS, "an offline member")
+    first.covey("replica", "promote", "moved", "--host-is-off", "--force")
+    assert first.covey("file", "pull", "moved/note", "-").stdout == "new"
+    first.covey("replica", "promote", "db", "--target", second.name, "--host-is-off", "--force")
+    assert [first.covey("file", "pull", f"{name}/note", "-").stdout for name in ("db", "db-lost2")] == ["old", "new"]
+    assert first.covey("storage", "volume", "file", "pull", "fast", "data/note", "-").stdout == "old"
 
 
 main()

@@ -8,7 +8,7 @@ import leftovers
 from faults import advised_commands, is_about_the_test_host
 from harness import ROOT, Cluster, main, needs_covey, test, wait_until
 from moving import create_pool
-from replicated import SECONDS, create, fails, problems, replicas, shell, wait_for_updates
+from replicated import SECONDS, create, fails, locations, problems, replicas, shell, wait_for_updates
 
 
 def source(member):
@@ -247,6 +247,55 @@ def restore_after_a_lost_disk_keeps_newer_replicas():
                every=1)
     assert (read(""), read("-lost2")) == ({"early"}, {"late"})
     assert len(first.rest.get("/1.0/instances/web-lost2/snapshots")) == 1
+    first.covey("replica", "verify", "web")
+
+
+@test(300, cost="long")
+def restore_of_a_lost_volume_keeps_newer_replicas():
+    needs_covey("LXD has no replicas")
+    cluster = Cluster(2)
+    cluster.import_image()
+    first, second = cluster
+    old, new, nas = (os.path.join(first.test.dir, name) for name in ("old", "new", "nas"))
+    for directory in old, new, nas:
+        os.mkdir(directory)
+    first.covey("storage", "create", "data", "dir", "--target", first.name)
+    first.covey("storage", "create", "data", "dir", f"source={old}", "--target", second.name)
+    first.covey("storage", "create", "data", "dir")
+    first.covey("backup", "target", "add", "offsite", nas, "format=archive")
+    names = "web", "saved"
+    for name in names:
+        create(second, name, "-c", "volumes.follow=true", count=1)
+        first.covey("storage", "volume", "create", "data", name, "--target", second.name)
+        first.covey("storage", "volume", "attach", "data", name, name, "/files")
+
+    def write(name, text):
+        first.covey("storage", "volume", "file", "push", "-", "data", f"{name}/order", stdin=text)
+        first.covey("replica", "update", name)
+        wait_for_updates(first)
+
+    def restore(name, *options):
+        said = first.covey("backup", "restore", "offsite", f"data/{name}", "--in-place", "--yes", *options)
+        return " ".join((said.stdout + said.stderr).split())
+    write("web", "early")
+    first.covey("backup", "create", "offsite", "data/web")
+    write("web", "mistake")
+    restore("web")
+    for name in names:
+        write(name, "late")
+    first.covey("backup", "create", "offsite", "data/saved")
+
+    lose(old, "lost-data", second)
+    first.covey("storage", "create", "data", "dir", f"source={new}", "--recreate", "--target", second.name)
+    assert "is newer than the backup, and stays as a -lost copy" in restore("web", "--dry-run")
+    assert sorted(locations(first)) == ["saved", "web"], "neither a rollback nor a dry run keeps a replica"
+    for name in names:
+        restore(name)
+        wait_until(lambda name=name: first.covey("replica", "update", name, check=False).returncode == 0, SECONDS,
+                   "an update", every=1)
+    assert sorted(locations(first)) == ["saved", "web", "web-lost2"]
+    assert [first.covey("storage", "volume", "file", "pull", "data", f"{name}/order", "-").stdout
+            for name in ("web", "web-lost2", "saved")] == ["early", "late", "late"]
     first.covey("replica", "verify", "web")
 
 

@@ -126,7 +126,9 @@ struct recovery {
     const char *member_name;
     struct online_members online;
     struct lost_objects lost;
-    bool keeps_replicas; /* the instance's member may have lost its data, so that only they have the last writes */
+    struct replicated_object
+        *doubted; /* their members may have lost data, so that only replicas have the last writes */
+    size_t doubted_count;
     struct empty_snapshot *empty_snapshots;
     size_t empty_count;
     Covey__V1__RecoveryNote **notes;
@@ -192,10 +194,10 @@ int recovery__find_lost(struct sql *sql, struct recovery *recovery, struct error
 /* The steps of lost_objects.h, if anything is lost. Each write gives up before it decides or stores. */
 int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err);
 int recovery__fence(struct recovery *recovery, struct job **job, struct error *err);
-/* Sets `keeps_replicas` for a restore in place. Blocks on the instance's member. */
+/* Sets `doubted` for a restore in place. Blocks on the members of the objects that it may replace. */
 int recovery__probe_present(struct recovery *recovery, struct error *err);
-/* Inside a write, before the instance or its volumes change: with `keeps_replicas`, the replicas that have more than
- * the backup become `-lost` copies. */
+/* Inside a write, before the instance or its volumes change: those replicas of a doubted object that have
+ * more than the backup become `-lost` copies. */
 int recovery__keep_replicas(struct sql *sql, struct recovery *recovery, struct error *err);
 /* After the decisions: a restore that was meant for a lost host must not replace what has returned or failed over. */
 int recovery__check_not_back(const struct recovery *recovery, struct error *err);

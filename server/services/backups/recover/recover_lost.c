@@ -5,6 +5,8 @@
 #include "proto/core/hint.h"
 #include "proto/core/time_units.h"
 #include "server/cluster/members.h"
+#include "server/services/instances/move/replica_swap.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/instances/run/lost_data.h"
 #include "server/services/volumes/devices.h"
 
@@ -175,65 +177,113 @@ int recovery__fence(struct recovery *recovery, struct job **job, struct error *e
     return recovery->lost.member != 0 ? give_up->fence(&recovery->lost, job, err) : STATUS_OK;
 }
 
-/* ---- an online member that has lost the instance's data ---- */
+/* ---- an online member that has lost the object's data ---- */
 
-struct replicated {
-    const struct recovery *recovery;
+struct replicated_object {
+    struct instance *instance;
+    int64_t volume; /* 0 for the instance itself */
     uint64_t member;
-    Covey__Internal__V1__InstanceSpec *spec; /* NULL unless the instance exists and has replicas */
+    Covey__Internal__V1__InstanceSpec *instance_spec; /* one of these is set */
+    Covey__Internal__V1__VolumeSpec *volume_spec;
 };
 
-static int read_replicated(struct sql *sql, void *ud, struct error *err)
+static int add_replicated(struct sql *sql, struct recovery *recovery, int64_t instance, int64_t id, struct error *err)
 {
-    struct replicated *in = ud;
-    const struct recovery *recovery = in->recovery;
-    struct instance *instance = NULL;
-    int64_t id = 0;
-    if (sql_get_int(sql, &id, err,
-                    "SELECT coalesce(max(i.id), 0) FROM instances i JOIN instances_replicas r ON r.instance_id = i.id"
-                    " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2",
-                    "ss", recovery->project, recovery->name) != STATUS_OK ||
-        (id != 0 && instance_load_id(sql, id, recovery->arena, &instance, err) != STATUS_OK)) {
+    struct arena *arena = recovery->arena;
+    struct volume *volume = NULL;
+    recovery->doubted = arena_grow(arena, recovery->doubted, recovery->doubted_count, sizeof *recovery->doubted);
+    struct replicated_object *one = &recovery->doubted[recovery->doubted_count++];
+    *one = (struct replicated_object){.volume = id};
+    if (instance_load_id(sql, instance, arena, &one->instance, err) != STATUS_OK ||
+        (id != 0 && volume_load(sql, id, arena, &volume, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    if (instance == NULL) {
-        return STATUS_OK;
-    }
-    in->member = instance->member;
-    return instance_agent_spec(sql, instance, recovery->arena, &in->spec, err);
+    one->member = volume != NULL ? volume->member : one->instance->member;
+    return volume != NULL ? volume_spec(sql, volume, arena, &one->volume_spec, err)
+                          : instance_agent_spec(sql, one->instance, arena, &one->instance_spec, err);
 }
 
-/* The restore of an intact instance is a rollback, which its replicas follow. That needs the member's answer. */
+/* The plan has not yet chosen among the volumes of that name. */
+static int read_replicated(struct sql *sql, void *ud, struct error *err)
+{
+    static const char instances[] =
+        "SELECT DISTINCT i.id, 0 FROM instances i JOIN instances_replicas r ON r.instance_id = i.id"
+        " WHERE i.project_id = (SELECT id FROM projects WHERE name = ?1) AND i.name = ?2";
+    static const char volumes[] =
+        "SELECT DISTINCT i.id, v.id FROM storage_volumes v JOIN instances_replicas_parts p"
+        " ON p.storage_volume_id = v.id JOIN instances i ON i.id = p.instance_id"
+        " WHERE v.project_id IN (SELECT id FROM projects WHERE name IN (?1, 'default')) AND v.name = ?2";
+    struct recovery *recovery = ud;
+    struct sql_stmt *row =
+        sql_query(sql, recovery->root != NULL ? instances : volumes, "ss", recovery->project, recovery->name);
+    recovery->doubted = NULL;
+    recovery->doubted_count = 0;
+    while (sql_next(row)) {
+        if (add_replicated(sql, recovery, sql_int(row, 0), sql_int(row, 1), err) != STATUS_OK) {
+            sql_done(row, ERROR_IGNORED);
+            return (int)err->code;
+        }
+    }
+    return sql_done(row, err);
+}
+
+static bool has_data(struct replicated_object *one, struct arena *arena)
+{
+    if (one->volume != 0) {
+        const struct agent_route route = to_agent(one->member, arena, LOST_DATA_MS);
+        return replica_check_files(route, one->volume_spec, false, ERROR_IGNORED) == STATUS_OK;
+    }
+    char **losses = lost_data_find_each(one->member, &one->instance_spec, 1, arena);
+    return losses != NULL && str_empty(losses[0]);
+}
+
+static bool is_intact(struct replicated_object *one, struct arena *arena)
+{
+    struct older_source older = {};
+    return member_connected(one->member) && has_data(one, arena) &&
+           source_places_find_older(NULL, one->instance->id, arena, &older, ERROR_IGNORED) == STATUS_OK &&
+           older.place == NULL;
+}
+
+/* The restore of an intact object is a rollback, which its replicas follow. That needs the member's answer. */
 int recovery__probe_present(struct recovery *recovery, struct error *err)
 {
-    struct replicated in = {.recovery = recovery};
-    recovery->keeps_replicas = false;
-    if (recovery->root == NULL || !recovery->request->in_place) {
-        return STATUS_OK;
-    }
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_replicated, &in, NULL, err) != STATUS_OK) {
+    size_t count = 0;
+    if (recovery->request->in_place &&
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_replicated, recovery, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (in.spec != NULL) {
-        char **losses =
-            member_connected(in.member) ? lost_data_find_each(in.member, &in.spec, 1, recovery->arena) : NULL;
-        recovery->keeps_replicas = losses == NULL || !str_empty(losses[0]);
+    for (size_t i = 0; i < recovery->doubted_count; i++) {
+        if (!is_intact(&recovery->doubted[i], recovery->arena)) {
+            recovery->doubted[count++] = recovery->doubted[i];
+        }
     }
+    recovery->doubted_count = count;
     return STATUS_OK;
+}
+
+static bool is_replaced(const struct recovery *recovery, const struct replicated_object *one)
+{
+    if (recovery->root != NULL) {
+        return recovery->root->present != NULL && recovery->root->present->id == one->instance->id;
+    }
+    return recovery->volumes[0].action == RECOVERY_REPLACE && recovery->volumes[0].present->id == one->volume;
 }
 
 int recovery__keep_replicas(struct sql *sql, struct recovery *recovery, struct error *err)
 {
-    if (!recovery->keeps_replicas || recovery->root->present == NULL) {
-        return STATUS_OK;
-    }
-    struct lost_objects lost = {
-        .arena = recovery->arena, .instance = recovery->root->present, .backup_ns = recovery->lost.backup_ns};
-    if (give_up->keep_replicas(sql, &lost, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < lost.notes.count; i++) {
-        recovery__note(recovery, "%s", lost.notes.items[i]);
+    for (size_t i = 0; i < recovery->doubted_count; i++) {
+        const struct replicated_object *one = &recovery->doubted[i];
+        struct lost_objects lost = {.arena = recovery->arena,
+                                    .instance = one->instance,
+                                    .backup_ns = recovery->lost.backup_ns,
+                                    .backup_volume = one->volume};
+        if (is_replaced(recovery, one) && give_up->keep_replicas(sql, &lost, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        for (size_t k = 0; k < lost.notes.count; k++) {
+            recovery__note(recovery, "%s", lost.notes.items[k]);
+        }
     }
     return STATUS_OK;
 }

@@ -266,13 +266,15 @@ static int check_root(const struct transfer *root, struct error *err)
 /* The new volumes have no places, so even a move that replaces no replica would end the evidence. */
 static int check_not_older(const struct replica_swap *swap, struct error *err)
 {
-    const char *place = NULL;
-    const int status = swap->op != NULL ? source_places_find_older(swap->op, swap->instance, &place, err) : STATUS_OK;
-    if (status != STATUS_OK || place == NULL) {
+    struct older_source older = {};
+    const int status = swap->op != NULL
+                           ? source_places_find_older(swap->op, swap->instance, op_arena(swap->op), &older, err)
+                           : STATUS_OK;
+    if (status != STATUS_OK || older.place == NULL) {
         return status;
     }
     return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "A disk of the instance has gone back to an older state, and a replica has writes that it lacks. "
+                     "A disk of the instance may have gone back to an older state, and then lacks writes of a replica. "
                      "Run \"covey replica update\" first, which keeps the replica as a -lost copy");
 }
 
@@ -405,8 +407,23 @@ void replica_swap_merge(const struct replica_swap *swap)
     }
 }
 
+static void mark_kept_volumes(const struct replica_swap *swap)
+{
+    struct arena *arena = op_arena(swap->op);
+    Covey__Internal__V1__VolumeSpec **volumes =
+        (Covey__Internal__V1__VolumeSpec **)arena_alloc(arena, swap->count * sizeof(void *));
+    for (size_t i = 0; i < swap->count; i++) {
+        volumes[i] = swap->volumes[i].transfer->volume.source;
+    }
+    source_places_mark_kept(to_agent(swap->volumes[0].transfer->from, arena, RELEASE_MS), swap->instance, volumes,
+                            swap->count, arena);
+}
+
 void replica_swap_finish(const struct replica_swap *swap)
 {
+    if (swap->count > 0) {
+        mark_kept_volumes(swap);
+    }
     for (size_t i = 0; i < swap->count; i++) {
         const struct transfer *transfer = swap->volumes[i].transfer;
         struct arena *arena = op_arena(transfer->op);

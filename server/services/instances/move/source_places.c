@@ -2,60 +2,117 @@
 #include "source_places.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "proto/core/time_units.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/lineages.h"
+#include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/replica_parts.h"
 #include "server/services/volumes/replica_rows.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
+#include <string.h>
 
 typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
 typedef Covey__Internal__V1__PlacesRequest Request;
+typedef Covey__Internal__V1__Places Places;
+
+enum { PLACES_MS = 20 * 1000 }; /* without an operation */
 
 /* An instance that is restored from a backup may keep its UUID and its custom volumes, but counts from the start. */
-static char *name_owner(const struct instance *instance, struct arena *arena)
-{
-    return arena_printf(arena, "%s/%" PRId64, instance_uuid(instance), instance->id);
-}
-
-static void add_volume(Request *request, VolumeSpec *volume, struct arena *arena)
-{
-    request->volumes = arena_grow(arena, request->volumes, request->n_volumes, sizeof(void *));
-    request->volumes[request->n_volumes++] = volume;
-}
-
-int source_places_write(struct op *op, const struct instance *instance,
-                        const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage, struct error *err)
+static Request build_request(const struct instance *instance, VolumeSpec **volumes, size_t count, struct arena *arena)
 {
     Request request = COVEY__INTERNAL__V1__PLACES_REQUEST__INIT;
-    request.owner = name_owner(instance, op_arena(op));
-    request.lineage = (char *)lineage;
-    add_volume(&request, sent->volume, op_arena(op));
-    for (size_t i = 0; i < sent->n_others; i++) {
-        add_volume(&request, sent->others[i]->volume, op_arena(op));
-    }
-    return replica_agent_write_places(to_agent_until_cancelled(op, instance->member, TRANSFER_MS), &request, NULL, err);
+    request.owner = arena_printf(arena, "%s/%" PRId64, instance_uuid(instance), instance->id);
+    request.volumes = volumes;
+    request.n_volumes = count;
+    return request;
 }
 
+static int read_places(struct agent_route route, const Request *request, Places **out, struct error *err)
+{
+    if (replica_agent_read_places(route, request, out, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const bool is_complete = (*out)->n_lineages == request->n_volumes && (*out)->n_exist == request->n_volumes;
+    return is_complete ? STATUS_OK : error_set(err, STATUS_INTERNAL, "The member has not reported on all volumes");
+}
+
+static bool names_volume(struct replica_sources sources, const VolumeSpec *volume, struct arena *arena)
+{
+    return strstr(sources.ids, arena_printf(arena, " %s ", volume->id)) != NULL;
+}
+
+/* ---- marking ---- */
+
+struct replica_sources source_places_write(struct agent_route route, const struct instance *instance,
+                                           VolumeSpec **volumes, size_t count, const char *lineage, struct arena *arena)
+{
+    Request request = build_request(instance, volumes, count, arena);
+    struct replica_sources out = {.ids = " "};
+    struct error why = ERROR_INIT;
+    request.lineage = (char *)lineage;
+    for (size_t i = 0; i < count; i++) {
+        out.ids = arena_printf(arena, "%s%s ", out.ids, volumes[i]->id);
+    }
+    out.is_marked = replica_agent_write_places(route, &request, NULL, &why) == STATUS_OK;
+    if (!out.is_marked) {
+        log_info("replicas.unmarked", "instance=%s error=\"%s\"", instance->name, why.text);
+    }
+    return out;
+}
+
+int source_places_record(struct sql *sql, const char *root, struct replica_sources sources, struct error *err)
+{
+    return sql_exec(sql, err, "UPDATE instances_replicas SET sources = ?2, is_marked = ?3 WHERE volume = ?1", "ssi",
+                    root, sources.ids, (int64_t)sources.is_marked);
+}
+
+static int load_sources(struct sql *sql, const char *root, struct arena *arena, struct replica_sources *out,
+                        struct error *err)
+{
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT sources, is_marked FROM instances_replicas WHERE volume = ?1", "s", root);
+    *out = (struct replica_sources){.ids = ""};
+    if (sql_next(row)) {
+        *out = (struct replica_sources){arena_strdup(arena, sql_text(row, 0)), sql_int(row, 1) != 0};
+    }
+    return sql_done(row, err);
+}
+
+/* ---- the instance's volumes ---- */
+
+struct sourced_replica {
+    const struct replica *root;
+    struct replica_sources sources;
+};
+
 struct search {
+    struct op *op;
     struct arena *arena;
     int64_t id;
     struct instance *instance;
     const char *own; /* its lineage */
-    struct replica *replicas;
+    struct sourced_replica *replicas;
     size_t replica_count;
     struct replica_parts parts;
-    Request request;
-    int64_t *rows; /* of the request's volumes; 0 for the root */
+    VolumeSpec **volumes;
+    int64_t *rows; /* of the volumes; 0 for the root */
+    size_t count;
+    Places *places;
 };
+
+static struct agent_route route_to_source(const struct search *in)
+{
+    return in->op != NULL ? to_agent_until_cancelled(in->op, in->instance->member, TRANSFER_MS)
+                          : to_agent(in->instance->member, in->arena, PLACES_MS);
+}
 
 static int add_custom_volume(struct sql *sql, struct search *in, int64_t row, struct error *err)
 {
     struct volume *volume = NULL;
-    VolumeSpec *spec = NULL;
-    for (size_t i = 0; i < in->request.n_volumes; i++) {
+    for (size_t i = 0; i < in->count; i++) {
         if (in->rows[i] == row) {
             return STATUS_OK;
         }
@@ -63,37 +120,55 @@ static int add_custom_volume(struct sql *sql, struct search *in, int64_t row, st
     if (volume_load(sql, row, in->arena, &volume, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (volume->member != in->instance->member) {
+    if (volume->remote || volume->member != in->instance->member) {
         return STATUS_OK;
     }
-    if (volume_spec(sql, volume, in->arena, &spec, err) != STATUS_OK) {
+    in->rows[in->count] = row;
+    return volume_spec(sql, volume, in->arena, &in->volumes[in->count++], err);
+}
+
+/* A replica from which the instance is not known to descend is safe anyway. */
+static int read_replicas(struct sql *sql, struct search *in, struct error *err)
+{
+    struct replica *rows = NULL;
+    size_t count = 0;
+    if (lineage_load(sql, in->id, in->arena, &in->own, err) != STATUS_OK ||
+        replicas_load(sql, &(struct replica_filter){.instance = in->id}, in->arena, &rows, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->rows[in->request.n_volumes] = row;
-    add_volume(&in->request, spec, in->arena);
+    in->replicas = arena_alloc(in->arena, (count + 1) * sizeof *in->replicas);
+    in->replica_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (rows[i].snapshot != 0 || replica_is_missing(&rows[i]) || !lineage_contains(in->own, rows[i].lineage)) {
+            continue;
+        }
+        struct sourced_replica *one = &in->replicas[in->replica_count++];
+        one->root = &rows[i];
+        if (load_sources(sql, rows[i].volume, in->arena, &one->sources, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
     return STATUS_OK;
 }
 
 static int read_volumes(struct sql *sql, void *ud, struct error *err)
 {
     struct search *in = ud;
-    const struct replica_filter filter = {.instance = in->id};
     Covey__Internal__V1__InstanceSpec *spec = NULL;
-    covey__internal__v1__places_request__init(&in->request);
-    const int status = replicas_load(sql, &filter, in->arena, &in->replicas, &in->replica_count, err);
+    const int status = read_replicas(sql, in, err);
     if (status != STATUS_OK || in->replica_count == 0) {
         return status;
     }
     if (instance_load_id(sql, in->id, in->arena, &in->instance, err) != STATUS_OK ||
         instance_agent_spec(sql, in->instance, in->arena, &spec, err) != STATUS_OK ||
-        lineage_load(sql, in->id, in->arena, &in->own, err) != STATUS_OK ||
         replica_parts_load(sql, in->id, in->arena, &in->parts, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->request.owner = name_owner(in->instance, in->arena);
     in->rows = arena_alloc(in->arena, (in->parts.count + 1) * sizeof *in->rows);
+    in->volumes = (VolumeSpec **)arena_alloc(in->arena, (in->parts.count + 1) * sizeof(void *));
     in->rows[0] = 0;
-    add_volume(&in->request, root_volume(spec, in->arena), in->arena);
+    in->volumes[0] = root_volume(spec, in->arena);
+    in->count = 1;
     for (size_t i = 0; i < in->parts.count; i++) {
         const struct replica_part *part = &in->parts.items[i];
         if (part->kind == PART_VOLUME && add_custom_volume(sql, in, part->of, err) != STATUS_OK) {
@@ -103,44 +178,166 @@ static int read_volumes(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-/* A volume that was a replica in between has the mark of an earlier history. A volume that was detached has missed the
- * places of the replicas that lack it. */
-static bool is_behind(const struct search *in, int64_t row, const char *place)
+/* Any other volume was created later than the replica, so a disk that has it is not older. */
+static bool is_source(const struct search *in, size_t index, const struct sourced_replica *replica)
 {
-    if (!str_eq(lineage_of_source(place, in->arena), in->own)) {
+    const int64_t row = in->rows[index];
+    if (row != 0 && replica_parts_find(&in->parts, replica->root->member, row, 0) == NULL) {
         return false;
     }
-    for (size_t i = 0; i < in->replica_count; i++) {
-        const struct replica *root = &in->replicas[i];
-        const struct replica_part *part = replica_parts_find(&in->parts, root->member, row, 0);
-        const bool has_volume = row == 0 || (part != NULL && part->taken_ns == root->taken_ns);
-        if (root->snapshot == 0 && has_volume && !replica_is_missing(root) &&
-            lineage_compare(place, root->lineage) == LINEAGE_ANCESTOR) {
-            return true;
-        }
-    }
-    return false;
+    return str_eq(replica->sources.ids, SOURCES_PRESENT) ||
+           names_volume(replica->sources, in->volumes[index], in->arena);
 }
 
-/* The rows are read first, so an update in between can only make the marks later. */
-int source_places_find_older(struct op *op, int64_t instance, const char **place, struct error *err)
+/* Without a mark, the volume has the replica's writes if its host has not booted since, or if its pool still has the
+ * hidden snapshot that was sent. */
+static int find_other_evidence(const struct search *in, size_t index, const struct replica *root, bool *exists,
+                               struct error *err)
 {
-    struct search in = {.arena = op_arena(op), .id = instance};
-    Covey__Internal__V1__Places *places = NULL;
+    const int64_t age_ns = time_unix_ns() - replica_date_ns(root);
+    VolumeSpec *base = replica_source_spec(&in->parts, in->volumes[index], in->rows[index], root->taken_ns, in->arena);
+    const Request request = build_request(in->instance, &base, 1, in->arena);
+    Places *answer = NULL;
+    *exists = age_ns >= 0 && age_ns / NS_PER_MS < in->places->uptime_ms;
+    if (*exists || base == NULL) {
+        return STATUS_OK;
+    }
+    const int status = read_places(route_to_source(in), &request, &answer, err);
+    *exists = status == STATUS_OK && answer->exist[0];
+    return status;
+}
+
+/* Sets *place to the lineage that the volume is known to have reached, or to NULL if no replica of it has more. */
+static int find_place(const struct search *in, size_t index, const char **place, struct error *err)
+{
+    const char *reached = in->places->lineages[index];
+    for (const struct sourced_replica *one = in->replicas; one < in->replicas + in->replica_count; one++) {
+        bool is_proven = false;
+        if (!one->sources.is_marked && is_source(in, index, one) && !lineage_contains(reached, one->root->lineage) &&
+            find_other_evidence(in, index, one->root, &is_proven, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        reached = is_proven ? one->root->lineage : reached;
+    }
     *place = NULL;
-    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, &in, NULL, err);
-    if (status != STATUS_OK || in.replica_count == 0) {
+    for (const struct sourced_replica *one = in->replicas; one < in->replicas + in->replica_count; one++) {
+        if (is_source(in, index, one) && !lineage_contains(reached, one->root->lineage)) {
+            *place = lineage_contains(in->own, reached) ? reached : "";
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The rows are read first, so an update in between can only make the marks later. Whatever reads a missing volume next
+ * reports its loss. */
+static int search_older(struct search *in, const char **place, struct error *err)
+{
+    *place = NULL;
+    const int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, in, NULL, err);
+    if (status != STATUS_OK || in->replica_count == 0) {
         return status;
     }
-    if (replica_agent_read_places(to_agent_until_cancelled(op, in.instance->member, TRANSFER_MS), &in.request, &places,
-                                  err) != STATUS_OK) {
+    const Request request = build_request(in->instance, in->volumes, in->count, in->arena);
+    if (read_places(route_to_source(in), &request, &in->places, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (size_t i = 0; i < places->n_lineages && i < in.request.n_volumes; i++) {
-        const char *one = places->lineages[i];
-        if (is_behind(&in, in.rows[i], one) && (*place == NULL || lineage_contains(*place, one))) {
+    for (size_t i = 0; i < in->count; i++) {
+        const char *one = NULL;
+        if (in->places->exist[i] && find_place(in, i, &one, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (one != NULL && (*place == NULL || str_empty(one) || lineage_contains(*place, one))) {
             *place = one;
         }
     }
     return STATUS_OK;
+}
+
+int source_places_find_older(struct op *op, int64_t instance, struct arena *arena, struct older_source *out,
+                             struct error *err)
+{
+    struct search in = {.op = op, .arena = arena, .id = instance};
+    const int status = search_older(&in, &out->place, err);
+    out->own = in.own;
+    return status;
+}
+
+int source_places_catch_up(int64_t instance, struct arena *arena, struct error *err)
+{
+    struct search in = {.arena = arena, .id = instance};
+    const char *place = NULL;
+    const int status = search_older(&in, &place, err);
+    for (size_t i = 0; status == STATUS_OK && place == NULL && i < in.count; i++) {
+        for (const struct sourced_replica *one = in.replicas; one < in.replicas + in.replica_count; one++) {
+            if (in.places->exist[i] && is_source(&in, i, one) &&
+                !lineage_contains(in.places->lineages[i], one->root->lineage)) {
+                source_places_write(route_to_source(&in), in.instance, &in.volumes[i], 1, one->root->lineage, arena);
+            }
+        }
+    }
+    return status;
+}
+
+/* ---- the source of a move ---- */
+
+struct kept_source {
+    struct arena *arena;
+    int64_t id;
+    const char *root;
+    struct instance *instance;
+    const char *lineage;
+    struct replica_sources sources;
+};
+
+static int read_kept(struct sql *sql, void *ud, struct error *err)
+{
+    struct kept_source *in = ud;
+    AUTO(free_memory) char *lineage = NULL;
+    if (sql_get_text(sql, &lineage, err, "SELECT lineage FROM instances_replicas WHERE volume = ?1", "s", in->root) !=
+            STATUS_OK ||
+        load_sources(sql, in->root, in->arena, &in->sources, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    in->lineage = arena_strdup(in->arena, lineage);
+    return instance_load_id(sql, in->id, in->arena, &in->instance, err);
+}
+
+static int write_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct kept_source *in = ud;
+    return source_places_record(sql, in->root, in->sources, err);
+}
+
+/* The move is over, and the next update replaces these volumes, so a failure is only logged. */
+void source_places_mark_kept(struct agent_route route, int64_t instance, VolumeSpec **volumes, size_t count,
+                             struct arena *arena)
+{
+    struct kept_source in = {.arena = arena, .id = instance, .root = volumes[0]->id};
+    struct error why = ERROR_INIT;
+    int status = daemon_read(the_daemon, DB_LOCAL, read_kept, &in, NULL, &why);
+    if (status == STATUS_OK) {
+        in.sources = source_places_write(route, in.instance, volumes, count, in.lineage, arena);
+        status = daemon_write(the_daemon, NULL, write_kept, &in, NULL, NULL, NULL, &why);
+    }
+    if (status != STATUS_OK) {
+        log_info("replicas.unmarked", "volume=%s error=\"%s\"", in.root, why.text);
+    }
+}
+
+int source_places_check_kept(struct agent_route route, const struct replica *root, VolumeSpec *copy,
+                             struct arena *arena, struct error *err)
+{
+    struct kept_source in = {.arena = arena, .id = root->instance, .root = root->volume};
+    Places *places = NULL;
+    const int status = daemon_read(the_daemon, DB_LOCAL, read_kept, &in, NULL, err);
+    if (status != STATUS_OK || !in.sources.is_marked || !names_volume(in.sources, copy, arena)) {
+        return status;
+    }
+    const Request request = build_request(in.instance, &copy, 1, arena);
+    if (read_places(route, &request, &places, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return !places->exist[0] || lineage_contains(places->lineages[0], in.lineage)
+               ? STATUS_OK
+               : error_set(err, STATUS_DATA_LOSS, "Its disk has gone back to a state from before the instance's move");
 }

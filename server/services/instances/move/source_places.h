@@ -1,18 +1,43 @@
-/* The places in an instance's history that the pools of its member remember. They reveal a disk that has gone back to
- * an older state (docs/design/failover.md). Thread: the operation's; the functions block. */
+/* The places in an instance's history that the pools of its members remember. They reveal a disk that has gone back to
+ * an older state (docs/design/failover.md). The functions block, except for the one that runs inside a write. */
 #ifndef COVEY_SERVER_SERVICES_INSTANCES_MOVE_SOURCE_PLACES_H
 #define COVEY_SERVER_SERVICES_INSTANCES_MOVE_SOURCE_PLACES_H
 
 #include "covey/internal/v1/volume.pb-c.h"
+#include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
 
 struct op;
+struct replica;
 
-/* Call it after `sent` has been captured, and before any replica gets `lineage`. */
-int source_places_write(struct op *op, const struct instance *instance,
-                        const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage, struct error *err);
-/* Sets *place to the lineage of the oldest volume that is behind one of its own replicas, and to NULL if there is no
- * evidence of one. */
-int source_places_find_older(struct op *op, int64_t instance, const char **place, struct error *err);
+struct replica_sources { /* the volumes from which a replica was taken */
+    const char *ids;     /* " ID ID ", or SOURCES_PRESENT */
+    bool is_marked;      /* their pools have recorded it */
+};
+#define SOURCES_PRESENT "*" /* whichever volumes the instance has */
+
+/* Marks the volumes, before any replica gets `lineage`. A failure leaves the result unmarked. */
+struct replica_sources source_places_write(struct agent_route route, const struct instance *instance,
+                                           Covey__Internal__V1__VolumeSpec **volumes, size_t count, const char *lineage,
+                                           struct arena *arena);
+/* Inside a write: stores that with the replica whose root volume is `root`. */
+int source_places_record(struct sql *sql, const char *root, struct replica_sources sources, struct error *err);
+
+struct older_source {
+    const char *place; /* that all volumes are known to have reached, or ""; NULL if they have all replicas' writes */
+    const char *own;   /* the instance's lineage at the time of the search */
+};
+/* Finds out whether a volume of the instance may lack writes of a replica. `op` is optional, and can cancel that. */
+int source_places_find_older(struct op *op, int64_t instance, struct arena *arena, struct older_source *out,
+                             struct error *err);
+/* Writes the marks that an instance's replicas lack, while other evidence shows that its volumes are not older. */
+int source_places_catch_up(int64_t instance, struct arena *arena, struct error *err);
+
+/* The source of a move keeps its IDs as a replica, so an older disk has them too. This marks those volumes. */
+void source_places_mark_kept(struct agent_route route, int64_t instance, Covey__Internal__V1__VolumeSpec **volumes,
+                             size_t count, struct arena *arena);
+/* DATA_LOSS if `copy`, a volume of the replica `root`, is such a volume in a state from before the move. */
+int source_places_check_kept(struct agent_route route, const struct replica *root,
+                             Covey__Internal__V1__VolumeSpec *copy, struct arena *arena, struct error *err);
 
 #endif

@@ -1,0 +1,88 @@
+/* Examines the disks of each member that has connected, because its host may have booted with an older state of them
+ * (docs/design/failover.md). A new leader examines all members. Thread: the scheduler's. */
+#include "verify.h"
+
+#include "proto/core/cleanup.h"
+#include "proto/core/speedup.h"
+#include "server/cluster/members.h"
+#include "server/core/scheduler/scheduler.h"
+#include "server/services/instances/move/source_places.h"
+#include "server/services/placement/candidates.h"
+#include <inttypes.h>
+#include <jansson.h>
+
+enum {
+    ROUND_MS = 2000,
+    RETRY_MS = 60 * 1000, /* for a member with a pool that did not answer */
+};
+
+struct unmarked {
+    struct arena *arena;
+    uint64_t member;
+    int64_t *instances;
+    size_t count;
+};
+
+static int read_unmarked(struct sql *sql, void *ud, struct error *err)
+{
+    struct unmarked *in = ud;
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT DISTINCT i.id FROM instances_replicas r JOIN instances i"
+                                     " ON i.id = r.instance_id WHERE i.node_id = ?1 AND r.sources <> ''"
+                                     " AND NOT r.is_marked",
+                                     "i", (int64_t)in->member);
+    while (sql_next(row)) {
+        in->instances = arena_grow(in->arena, in->instances, in->count, sizeof *in->instances);
+        in->instances[in->count++] = sql_int(row, 0);
+    }
+    return sql_done(row, err);
+}
+
+/* Returns whether the member has answered everything. */
+static bool examine_member(uint64_t member)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct unmarked unmarked = {.arena = &arena, .member = member};
+    arena_init(&arena);
+    bool is_complete = replicas_probe_member(member);
+    if (scheduler_read(DB_LOCAL, read_unmarked, &unmarked) != STATUS_OK) {
+        return false;
+    }
+    for (size_t i = 0; i < unmarked.count && member_connected(member); i++) {
+        is_complete = source_places_catch_up(unmarked.instances[i], &arena, ERROR_IGNORED) == STATUS_OK && is_complete;
+    }
+    return is_complete;
+}
+
+static void examine_returned(void)
+{
+    static json_t *examined; /* by member: when its last examination began, and whether that was complete */
+    AUTO(arena_clear) struct arena arena;
+    struct online_members online;
+    json_t *next = json_object();
+    arena_init(&arena);
+    online_members(&online, &arena);
+    for (size_t i = 0; i < online.count; i++) {
+        const char *key = arena_printf(&arena, "%" PRIu64 " %" PRIu64, daemon_term(the_daemon), online.ids[i]);
+        json_t *last = json_object_get(examined, key);
+        const int64_t now_ms = time_mono_ms(), elapsed_ms = now_ms - json_integer_value(json_array_get(last, 0));
+        if (!attach_member_ready(online.ids[i])) {
+            continue;
+        }
+        if (last == NULL || attach_member_connected_ms(online.ids[i]) < elapsed_ms ||
+            (json_is_false(json_array_get(last, 1)) && elapsed_ms >= speedup_shorten(RETRY_MS))) {
+            json_object_set_new(next, key, json_pack("[I, b]", (json_int_t)now_ms, (int)examine_member(online.ids[i])));
+        } else {
+            json_object_set(next, key, last);
+        }
+    }
+    json_decref(examined);
+    examined = next;
+}
+
+void returned_disks_register(void)
+{
+    static const struct scheduler_job job = {
+        .name = "returned-disks", .interval_ms = ROUND_MS, .run = examine_returned};
+    scheduler_add(&job);
+}
