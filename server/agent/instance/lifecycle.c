@@ -145,7 +145,7 @@ static int image_volume(void *ud, const struct pool *pool, char **path, struct e
     json_decref(told);
     id_ranges_free(&ids);
     id_ranges_free(&usual);
-    return same ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
+    return same && !in->spec->unpacks_alone ? image_volumes__get(pool, in->fingerprint, unpack_image, ud, path, err) : STATUS_OK;
 }
 
 int instances__create_from_image(struct host *host, const InstanceSpec *spec, const char *fingerprint, struct error *err)

@@ -5,6 +5,8 @@
 #include "server/agent/system/host_context.h"
 #include "server/model/keys/key_table.h"
 #include <dirent.h>
+#include <errno.h>
+#include <linux/btrfs.h>
 #include <linux/seccomp.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -117,10 +119,48 @@ static int check_types(const InstanceSpec *spec, struct error *err)
     return STATUS_OK;
 }
 
+/* ---- subvolumes ----
+ * A new btrfs subvolume would escape the limit of its disk, and so the project's quota. */
+
+static bool is_under_quota(const InstanceSpec *spec, const char *driver)
+{
+    bool found = spec->quota > 0 && (driver == NULL || (spec->pool != NULL && str_eq(spec->pool->driver, driver)));
+    for (size_t i = 0; i < spec->n_volumes && !found; i++) {
+        const VolumeSpec *volume = spec->volumes[i]->volume;
+        found = volume != NULL && volume->quota > 0 && (driver == NULL || str_eq(volume->pool->driver, driver));
+    }
+    return found;
+}
+
+/* ENOTTY is the answer of other file systems, after which programs create a directory. The kernel ignores the upper half
+ * of the request's number. This also applies without a btrfs disk, because one can be attached later. */
+static void deny_subvolumes(struct buf *lines)
+{
+    static const unsigned requests[] = {BTRFS_IOC_SUBVOL_CREATE, BTRFS_IOC_SUBVOL_CREATE_V2, BTRFS_IOC_SNAP_CREATE,
+                                        BTRFS_IOC_SNAP_CREATE_V2};
+    for (size_t i = 0; i < countof(requests); i++) {
+        buf_printf(lines, "ioctl errno %d [1,%u,SCMP_CMP_MASKED_EQ,%u]\n", ENOTTY, requests[i], UINT32_MAX);
+    }
+}
+
+/* Another rule for ioctl could replace those. */
+static int check_own_rules(const InstanceSpec *spec, struct error *err)
+{
+    const char *deny = get_with_alias(spec, "security.syscalls.deny", "security.syscalls.blacklist");
+    const bool has_rules = get_with_alias(spec, "security.syscalls.allow", "security.syscalls.whitelist") != NULL ||
+                           (deny != NULL && strstr(deny, "ioctl") != NULL);
+    return has_rules && is_under_quota(spec, "btrfs")
+               ? error_set(
+                     err, STATUS_FAILED_PRECONDITION,
+                     "The project's disk quota on btrfs rules out security.syscalls.allow, and rules for ioctl in "
+                     "security.syscalls.deny")
+               : STATUS_OK;
+}
+
 int seccomp__validate(const struct host *host, const InstanceSpec *spec, struct error *err)
 {
     unsigned action = SECCOMP_RET_USER_NOTIF;
-    if (check_types(spec, err))
+    if (check_types(spec, err) != STATUS_OK || check_own_rules(spec, err) != STATUS_OK)
         return err->code;
     return !intercepts(host, spec) || syscall(SYS_seccomp, SECCOMP_GET_ACTION_AVAIL, 0, &action) == 0
                ? STATUS_OK
@@ -156,6 +196,13 @@ char *seccomp__policy(const struct host *host, const InstanceSpec *spec)
     if (raw)
         return xstrdup(raw);
     char *calls = list_intercepted(host, spec);
+    if (allow == NULL && is_under_quota(spec, NULL)) {
+        struct buf lines = {0};
+        deny_subvolumes(&lines);
+        buf_puts(&lines, calls);
+        free(calls);
+        calls = buf_take(&lines);
+    }
     if (!with_default && !allow && !deny && !*calls) {
         free(calls);
         return NULL;

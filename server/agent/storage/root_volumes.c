@@ -8,6 +8,7 @@
 #include "server/agent/registry/registry.h"
 #include "server/model/device_rules.h"
 #include "server/model/instances/instance_type.h"
+#include "volume_quota.h"
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -121,7 +122,9 @@ int volumes__root_make(struct host *host, const InstanceSpec *spec, const struct
                                          .size = volumes__root_size(spec),
                                          .content = content,
                                          .machine = machine,
-                                         .grows_disk = machine && !content->is_volume};
+                                         .grows_disk = machine && !content->is_volume,
+                                         .quota = spec->quota,
+                                         .arrives = spec->arrives};
         status = volumes__make(&plan, err);
     }
     free(path);
@@ -163,8 +166,12 @@ int volumes__root_limit(struct host *host, const InstanceSpec *spec, struct erro
     if (size < 0)
         return STATUS_OK;
     int status = open_root(host, spec, VOLUME_FILES, &pool, &path, err);
-    if (!status && access(path, F_OK) == 0)
-        status = machine ? grow_disk(&pool, spec, path, size, err) : volumes__limit(&pool, path, size, err);
+    if (status == STATUS_OK && access(path, F_OK) == 0) {
+        status = volume_quota__confine(&pool, path, spec->quota, err);
+        if (status == STATUS_OK) {
+            status = machine ? grow_disk(&pool, spec, path, size, err) : volumes__limit(&pool, path, size, err);
+        }
+    }
     free(path);
     pool__close(&pool);
     return status;

@@ -11,6 +11,7 @@
 #include "server/model/instances/instance_type.h"
 #include "shared_uses.h"
 #include "volume_ids.h"
+#include "volume_quota.h"
 #include <errno.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -39,7 +40,9 @@ struct volume_plan volume__plan(const struct opened_volume *volume)
                                 .path = volume->path,
                                 .size = volume_quota(&volume->pool, volume->spec),
                                 .machine = volume->spec->machine,
-                                .block = volume->spec->block && !volume->spec->iso};
+                                .block = volume->spec->block && !volume->spec->iso,
+                                .quota = volume->spec->quota,
+                                .arrives = volume->spec->arrives && !volume->spec->iso};
 }
 
 static int open_pool(struct host *host, const VolumeSpec *spec, struct opened_volume *out, struct error *err)
@@ -190,6 +193,16 @@ bool volumes__is_elsewhere(struct host *host, const VolumeSpec *spec)
     return !here && shared;
 }
 
+/* Every attachment reads the volume. A failure must prevent neither that nor a backup. */
+static void confine_custom(const struct opened_volume *volume)
+{
+    struct error err = ERROR_INIT;
+    if (volume->spec->kind == COVEY__INTERNAL__V1__VOLUME_KIND__VOLUME_CUSTOM &&
+        volume_quota__confine(&volume->pool, volume->path, volume->spec->quota, &err) != STATUS_OK) {
+        log_warn("volume.size", "path=%s text=\"%s\"", volume->path, err.text);
+    }
+}
+
 static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
                        int (*use)(void *ud, const char *path, struct error *err), void *ud, struct error *err)
 {
@@ -202,6 +215,9 @@ static int read_volume(struct host *host, const VolumeSpec *spec, bool freeze,
         volume__check_files(&volume, err) == STATUS_OK &&
         (!freeze || !volume__is_root(spec) || quiesce__begin_paused(host, request, &quiesce, err) == STATUS_OK) &&
         volumes__read_begin(volume.path, &reading, err) == STATUS_OK;
+    if (ready) {
+        confine_custom(&volume);
+    }
     int status = ready ? use(ud, volume.path, err) : (int)err->code;
     volumes__read_end(&reading);
     if (status == STATUS_OK) {

@@ -18,6 +18,7 @@
 #include "server/agent/system/files.h"
 #include "server/model/instances/instance_type.h"
 #include "spares.h"
+#include "volume_quota.h"
 #include "volume_sizes.h"
 #include <dirent.h>
 #include <errno.h>
@@ -147,7 +148,8 @@ static int fill_clone(const struct volume_plan *plan, const char *original, cons
     if (driver->volume_open != NULL && driver->volume_open(original, folder, true, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (plan->content->fill(plan->content->ud, folder, err) != STATUS_OK) {
+    if (volume_quota__begin_arrival(plan, folder, true, err) != STATUS_OK ||
+        plan->content->fill(plan->content->ud, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
     return driver->volume_open != NULL && !plan->content->locks_inner
@@ -193,6 +195,7 @@ static int create_for_machine(const struct volume_plan *plan, const char *folder
     if (measure_capacity(plan, &capacity, err) != STATUS_OK ||
         plan->pool->driver->volume_make(plan->pool, folder, capacity, err) != STATUS_OK ||
         machine_volume__prepare(plan->pool, folder, err) != STATUS_OK ||
+        volume_quota__begin_arrival(plan, folder, false, err) != STATUS_OK ||
         content->fill(content->ud, folder, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -227,7 +230,8 @@ static int create_and_fill(const struct volume_plan *plan, const char *folder, s
         return (int)err->code;
     }
     /* Setting the limit first makes a size that is too small fail during the fill. */
-    if (!plan->content->is_volume && limit_new(plan, folder, err) != STATUS_OK) {
+    if ((plan->content->is_volume ? volume_quota__begin_arrival(plan, folder, false, err)
+                                  : limit_new(plan, folder, err)) != STATUS_OK) {
         return (int)err->code;
     }
     return plan->content->fill(plan->content->ud, folder, err);
@@ -528,7 +532,9 @@ static int complete_directory(const struct volume_plan *plan, const char *folder
     if (chmod(folder, 0100) < 0) {
         return error_errno(err, errno, "Failed to set the mode of %s", folder);
     }
-    if (plan->content->is_volume && plan->content->delta_of == NULL && limit_new(plan, folder, err) != STATUS_OK) {
+    if (plan->content->is_volume && plan->content->delta_of == NULL &&
+        (volume_quota__end_arrival(plan, folder, err) != STATUS_OK || limit_new(plan, folder, err) != STATUS_OK ||
+         volume_quota__confine(plan->pool, folder, plan->quota, err) != STATUS_OK)) {
         return (int)err->code;
     }
     (void)utimensat(AT_FDCWD, folder, NULL, 0); /* for volume_scan__is_unchanged(); an earlier time only costs speed */

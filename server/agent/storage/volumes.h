@@ -47,6 +47,8 @@ struct volume_plan {
     bool machine;    /* it holds a machine's disk (machine_volume.h), and `size` is that of the disk */
     bool grows_disk; /* the disk is new, and gets `size` or the default */
     bool block;      /* it holds the writable disk of a custom volume (disk.h) */
+    int64_t quota;   /* these two: as in VolumeSpec */
+    bool arrives;
 };
 int volumes__make(const struct volume_plan *plan, struct error *err);
 /* The same in two steps, for content that `fill` only begins to write. The second must follow a failure too. It takes

@@ -14,6 +14,7 @@
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/volume_access.h"
 #include "server/agent/storage/volume_ids.h"
+#include "server/agent/storage/volume_quota.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -397,8 +398,12 @@ static int restore_volumes(const struct unpacking *backup, const Request *reques
     }
     qsort(targets, count, sizeof *targets, compare_starts);
     int status = STATUS_OK;
+    int64_t bytes = 0;
     for (size_t i = 0; i < count && status == STATUS_OK; i++) {
         status = create_sharing(&targets[i].unpacking, i > 0 ? targets[i - 1].unpacking.volume : request->like, err);
+        if (status == STATUS_OK) {
+            status = volume_quota__add_snapshot(backup->host, targets[i].unpacking.volume, &bytes, err);
+        }
     }
     end_pass(&pass);
     free(targets);

@@ -91,7 +91,8 @@ static int fill_root(struct machine_root *root, struct error *err)
     if (images__paths(root->host, root->fingerprint, &root->image, &root->rootfs, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct volume_content content = {find_converted, convert_image, root, .measure = measure_image};
+    const struct volume_content content = {root->spec->unpacks_alone ? NULL : find_converted, convert_image, root,
+                                           .measure = measure_image};
     return instances__make(root->host, root->spec, &content, err);
 }
 

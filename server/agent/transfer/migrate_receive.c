@@ -14,6 +14,7 @@
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volume_quota.h"
 #include "server/agent/storage/volumes.h"
 #include "server/lib/migration/index.h"
 #include "server/model/instances/instance_type.h"
@@ -196,9 +197,11 @@ static int receive_volumes(void *ud, const char *folder, struct error *err)
     struct migration_receiver *in = ud;
     const struct volume_content copy = {clone_folder, copy_folder, in, .is_volume = true, .measure = measure_offer};
     in->folder = folder;
+    int64_t bytes = 0;
     for (size_t i = 0; i < in->request->n_snapshots; i++) {
         if (receive_one(in, in->like, in->request->snapshots[i]->name, err) != STATUS_OK ||
-            volumes__receive(in->host, in->request->snapshots[i]->volume, &copy, err) != STATUS_OK) {
+            volumes__receive(in->host, in->request->snapshots[i]->volume, &copy, err) != STATUS_OK ||
+            volume_quota__add_snapshot(in->host, in->request->snapshots[i]->volume, &bytes, err) != STATUS_OK) {
             return err->code;
         }
     }

@@ -10,6 +10,7 @@
 #include "server/agent/storage/drivers/ceph_health.h"
 #include "server/agent/storage/links.h"
 #include "server/agent/storage/volume_access.h"
+#include "server/agent/storage/volume_quota.h"
 #include "server/agent/storage/volume_visits.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/host_context.h"
@@ -111,9 +112,16 @@ int volumes__usage(struct host *host, const VolumeSpec *spec, struct arena *aren
                    Covey__Internal__V1__VolumeUsage *out, struct error *err)
 {
     struct opened_volume volume;
-    if (volume__open_existing(host, spec, VOLUME_DIRECTORY, &volume, err) != STATUS_OK) {
+    if (volume__open_existing(host, spec, spec->measures ? VOLUME_FILES : VOLUME_DIRECTORY, &volume, err) !=
+        STATUS_OK) {
         volume__close(&volume);
         return (int)err->code;
+    }
+    if (spec->measures) {
+        const int status =
+            volume_quota__measure(&volume.pool, volume.path, spec->block || spec->machine, &out->used, err);
+        volume__close(&volume);
+        return status;
     }
     if (spec->block || spec->machine) {
         const struct disk_usage usage = disk__usage(&volume.pool, volume.path);

@@ -1,19 +1,16 @@
-/* See quota.h. An instance's limits are expanded in SQL: its own value overrides that of the last profile with the key,
- * and a device overrides the whole device of the same name. */
+/* See quota.h. */
 #include "quota.h"
 
+#include "disk_usage.h"
 #include "project.h"
-#include "restrictions.h"
+#include "proto/core/cleanup.h"
+#include "proto/core/hint.h"
 #include "server/model/device_rules.h"
 #include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
+#include "server/model/storage/pool_fill.h"
 #include <stdlib.h>
 #include <string.h>
-
-/* Instances that are being deleted do not count, nor does the copy that a failover left on a lost member. */
-#define COUNTS                                                                                                         \
-    "i.phase <> " SQL_PHASE_DELETING                                                                                   \
-    " AND NOT EXISTS (SELECT 1 FROM instances_config WHERE instance_id = i.id AND key = '" QUOTA_LEFT "')"
 
 static const char *const names[QUOTAS] = {
     [QUOTA_INSTANCES] = "limits.instances",
@@ -80,6 +77,8 @@ struct limit {
     const char *pool;       /* of a QUOTA_DISK; NULL means all */
     const char *key, *text; /* as the user wrote them */
     int64_t amount;
+    bool is_strict; /* a QUOTA_DISK that counts copies */
+    struct arena *arena;
 };
 
 static bool covers_pool(const struct limit *limit, const char *pool)
@@ -109,72 +108,17 @@ static int count_objects(struct sql *sql, int64_t project, enum quota quota, int
     *used = 0;
     return quota == QUOTA_NETWORKS
                ? sql_get_int(sql, used, err, "SELECT count(*) FROM networks WHERE project_id = ?1", "i", project)
-               : sql_get_int(sql, used, err,
-                             "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND i.type <> ?2 AND " COUNTS,
-                             "ii", project, exempt_type(quota));
+               : sql_get_int(
+                     sql, used, err,
+                     "SELECT count(*) FROM instances i WHERE i.project_id = ?1 AND i.type <> ?2 AND " QUOTA_SQL_COUNTS,
+                     "ii", project, exempt_type(quota));
 }
-
-/* Each query returns rows of an object's name and its limit, which is NULL if it has none. Those of disks add
- * the pool. */
-static const char settings_query[] =
-    "SELECT i.name, coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = ?2),"
-    " (SELECT c.value FROM instances_profiles p JOIN profiles_config c ON c.profile_id = p.profile_id AND c.key = ?2"
-    " WHERE p.instance_id = i.id ORDER BY p.apply_order DESC LIMIT 1))"
-    " FROM instances i WHERE i.project_id = ?1 AND i.type <> ?3 AND " COUNTS " ORDER BY i.name";
-
-#define OPTION(key)                                                                                                    \
-    "CASE own WHEN 1 THEN (SELECT value FROM instances_devices_config WHERE instance_device_id = device AND key = "    \
-    "'" key "') ELSE (SELECT value FROM profiles_devices_config WHERE profile_device_id = device AND key = '" key      \
-    "') END"
-static const char root_disks_query[] =
-    "WITH every AS (SELECT i.id AS instance, i.name AS instance_name, d.name AS name, d.id AS device, 1 AS own,"
-    " 9223372036854775807 AS place FROM instances i JOIN instances_devices d ON d.instance_id = i.id"
-    " WHERE i.project_id = ?1 AND " COUNTS " UNION ALL SELECT i.id, i.name, d.name, d.id, 0, p.apply_order"
-    " FROM instances i JOIN instances_profiles p ON p.instance_id = i.id JOIN profiles_devices d"
-    " ON d.profile_id = p.profile_id WHERE i.project_id = ?1 AND " COUNTS "),"
-    " counting AS (SELECT instance_name, device, own, max(place) FROM every GROUP BY instance, name)"
-    " SELECT instance_name, " OPTION("size") ", " OPTION("pool") " FROM counting WHERE " OPTION(
-        "path") " = '/' AND " OPTION("type") " = 'disk' ORDER BY instance_name";
-
-/* Joins the devices `d` of a table's objects that name the volume `v` in the pool `o`. */
-#define NAMING(table, reference)                                                                                       \
-    table "_devices d JOIN " table "_devices_config s ON s." reference                                                 \
-          " = d.id AND s.key = 'source' AND " SQL_SOURCE_NAMES(                                                        \
-              "s.value", "v.name") " JOIN " table "_devices_config q ON q." reference                                  \
-                                   " = d.id AND q.key = 'pool' AND q.value = o.name"
-#define OWN_DEVICES NAMING("instances", "instance_device_id")
-#define PROFILE_DEVICES NAMING("profiles", "profile_device_id")
-/* The instance `i` counts, and may use the volumes of the project ?1. */
-#define COUNTED_USER                                                                                                   \
-    " WHERE (i.project_id = ?1 OR (?1 = (SELECT id FROM projects WHERE name = 'default')"                              \
-    " AND EXISTS (SELECT 1 FROM projects_config WHERE project_id = i.project_id"                                       \
-    " AND key = 'features.storage.volumes' AND lower(value) IN ('false', '0', 'no', 'off')))) AND " COUNTS
-/* A failover has left the volume, its instance does not count yet, and no instance that counts attaches it. */
-#define IS_LEFT                                                                                                        \
-    "CASE WHEN EXISTS (SELECT 1 FROM storage_volumes_config m JOIN instances_config c"                                 \
-    " ON c.instance_id = CAST(m.value AS INTEGER) AND c.key = m.key WHERE m.storage_volume_id = v.id"                  \
-    " AND m.key = '" QUOTA_LEFT "')"                                                                                   \
-    " THEN NOT EXISTS (SELECT 1 FROM " OWN_DEVICES " JOIN instances i ON i.id = d.instance_id" COUNTED_USER ")"        \
-    " AND NOT EXISTS (SELECT 1 FROM " PROFILE_DEVICES " JOIN instances_profiles p ON p.profile_id = d.profile_id"      \
-    " JOIN instances i ON i.id = p.instance_id" COUNTED_USER ") ELSE 0 END"
-#define VOLUMES                                                                                                        \
-    "SELECT v.name, (SELECT value FROM storage_volumes_config WHERE storage_volume_id = v.id AND key = 'size'), "      \
-    "o.name"                                                                                                           \
-    " FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id WHERE v.project_id = ?1"                 \
-    " AND v.type = " SQL_VOLUME_CUSTOM
-static const char volumes_query[] = VOLUMES " AND NOT " IS_LEFT " ORDER BY v.name";
-static const char left_volumes_query[] = VOLUMES " AND " IS_LEFT;
 
 /* Returns the amount that a value adds to a total, or 0 if the value sets no limit. */
 static int64_t amount_of(enum quota quota, const char *value)
 {
     int64_t amount = 0;
     return value != NULL && quota_parse(quota, value, &amount) == 0 ? amount : 0;
-}
-
-static int64_t add_saturated(int64_t total, int64_t amount)
-{
-    return amount > INT64_MAX - total ? INT64_MAX : total + amount;
 }
 
 /* The error for an instance or volume whose value is missing, 0, or not an amount (a list of CPUs, a percentage). */
@@ -190,6 +134,7 @@ static int refuse_unlimited(struct sql *sql, int64_t project, bool volume, enum 
     } else if (volume) {
         error_set(err, STATUS_INVALID_ARGUMENT, "Custom volume \"%s\" in project \"%s\" has no \"size\" config set%s",
                   name, in, hint);
+        error_hint(err, "the project has a disk quota, so give the volume a size, such as size=10GiB");
     } else if (quota == QUOTA_DISK) {
         error_set(err, STATUS_INVALID_ARGUMENT,
                   "Instance \"%s\" in project \"%s\" has no \"size\" config set on the root device either directly or "
@@ -212,75 +157,85 @@ static bool is_amount(enum quota quota, const char *value)
     return value != NULL && quota_parse(quota, value, &amount) == 0;
 }
 
-static int sum_limits(struct sql *sql, int64_t project, const char *query, const struct limit *limit,
-                      enum required required, int64_t *used, struct error *err)
+static bool lacks_limit(enum quota quota, const char *value, enum required required)
 {
-    const enum quota quota = limit->quota;
-    int status = STATUS_OK;
-    struct sql_stmt *s = query == settings_query
-                             ? sql_query(sql, query, "isi", project, names[quota], exempt_type(quota))
-                             : sql_query(sql, query, "i", project);
-    while (status == STATUS_OK && sql_next(s)) {
-        if (quota == QUOTA_DISK && !covers_pool(limit, sql_text(s, 2))) {
-            continue;
-        }
+    return required == REQUIRE_LIMIT ? amount_of(quota, value) == 0
+                                     : required == REQUIRE_AMOUNT && !is_amount(quota, value);
+}
+
+static int sum_settings(struct sql *sql, int64_t project, enum quota quota, enum required required, int64_t *used,
+                        struct error *err)
+{
+    struct sql_stmt *s = sql_query(sql,
+                                   "SELECT i.name, " QUOTA_SQL_SETTING("?2") " FROM instances i WHERE i.project_id = ?1"
+                                                                             " AND i.type <> ?3 AND " QUOTA_SQL_COUNTS
+                                                                             " ORDER BY i.name",
+                                   "isi", project, names[quota], exempt_type(quota));
+    while (sql_next(s)) {
         const char *value = sql_null(s, 1) ? NULL : sql_text(s, 1);
-        const int64_t amount = amount_of(quota, value);
-        *used = add_saturated(*used, amount);
-        if ((required == REQUIRE_LIMIT && amount == 0) || (required == REQUIRE_AMOUNT && !is_amount(quota, value))) {
-            status = refuse_unlimited(sql, project, query == volumes_query, quota, sql_text(s, 0), value, err);
+        *used = disk_usage_add(*used, amount_of(quota, value));
+        if (lacks_limit(quota, value, required)) {
+            refuse_unlimited(sql, project, false, quota, sql_text(s, 0), value, err);
+            sql_done(s, ERROR_IGNORED);
+            return (int)err->code;
         }
-    }
-    if (status != STATUS_OK) {
-        sql_done(s, ERROR_IGNORED);
-        return status;
     }
     return sql_done(s, err);
 }
 
-static int add_saved_states(struct sql *sql, int64_t project, const char *pool, int64_t *used, struct error *err)
+static int sum_disks(struct sql *sql, int64_t project, const struct limit *limit, enum required required,
+                     struct disk_total *used, struct error *err)
 {
-    int64_t bytes = 0;
-    if (sql_get_int(sql, &bytes, err,
-                    "SELECT coalesce(sum(s.bytes), 0) FROM saved_states s JOIN instances i"
-                    " ON i.id = s.instance_id WHERE i.project_id = ?1 AND (?2 = '' OR i.storage_pool_id ="
-                    " (SELECT id FROM storage_pools WHERE name = ?2)) AND " COUNTS,
-                    "is", project, pool != NULL ? pool : "") != STATUS_OK) {
+    struct disk_usage_list usage;
+    if (disk_usage_load(sql, project, limit->is_strict, limit->arena, &usage, err) != STATUS_OK) {
         return (int)err->code;
     }
-    *used = add_saturated(*used, bytes);
+    for (size_t i = 0; i < usage.count; i++) {
+        const struct counted_disk *disk = &usage.disks[i];
+        if (!disk->is_left && covers_pool(limit, disk->pool) && lacks_limit(QUOTA_DISK, disk->size_text, required)) {
+            return refuse_unlimited(sql, project, disk->is_volume, QUOTA_DISK, disk->name, disk->size_text, err);
+        }
+    }
+    *used = disk_usage_total(&usage, limit->pool);
     return STATUS_OK;
 }
 
-static int total_of(struct sql *sql, int64_t project, const struct limit *limit, enum required required, int64_t *used,
-                    struct error *err)
+/* Only a QUOTA_DISK has parts. */
+static int total_of(struct sql *sql, int64_t project, const struct limit *limit, enum required required,
+                    struct disk_total *used, struct error *err)
 {
-    const enum quota quota = limit->quota;
-    *used = 0;
-    if (quota < QUOTA_CPU) {
-        return count_objects(sql, project, quota, used, err);
+    *used = (struct disk_total){};
+    if (limit->quota < QUOTA_CPU) {
+        return count_objects(sql, project, limit->quota, &used->sum, err);
     }
-    if (quota != QUOTA_DISK) {
-        return sum_limits(sql, project, settings_query, limit, required, used, err);
-    }
-    if (sum_limits(sql, project, volumes_query, limit, required, used, err) != STATUS_OK ||
-        add_saved_states(sql, project, limit->pool, used, err) != STATUS_OK) {
+    return limit->quota == QUOTA_DISK ? sum_disks(sql, project, limit, required, used, err)
+                                      : sum_settings(sql, project, limit->quota, required, &used->sum, err);
+}
+
+static int read_used(struct sql *sql, int64_t project, struct limit limit, bool complete, int64_t *used,
+                     struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    struct disk_total total = {};
+    arena_init(&arena);
+    limit.arena = &arena;
+    if ((limit.quota == QUOTA_DISK && disk_usage_is_strict(sql, project, &limit.is_strict, err) != STATUS_OK) ||
+        total_of(sql, project, &limit, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, &total, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return sum_limits(sql, project, root_disks_query, limit, required, used, err);
+    *used = total.sum;
+    return STATUS_OK;
 }
 
 int quota_used(struct sql *sql, int64_t project, enum quota quota, bool complete, int64_t *used, struct error *err)
 {
-    return total_of(sql, project, &(struct limit){.quota = quota}, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used,
-                    err);
+    return read_used(sql, project, (struct limit){.quota = quota}, complete, used, err);
 }
 
 int quota_used_in_pool(struct sql *sql, int64_t project, const char *pool, bool complete, int64_t *used,
                        struct error *err)
 {
-    const struct limit limit = {.quota = QUOTA_DISK, .pool = pool};
-    return total_of(sql, project, &limit, complete ? REQUIRE_LIMIT : REQUIRE_NOTHING, used, err);
+    return read_used(sql, project, (struct limit){.quota = QUOTA_DISK, .pool = pool}, complete, used, err);
 }
 
 /* ---- changes ---- */
@@ -306,6 +261,37 @@ static int refuse_exceeded(struct sql *sql, int64_t project, const struct limit 
     return (int)err->code;
 }
 
+static const char *amount_text(const struct limit *limit, int64_t amount)
+{
+    return limit->quota == QUOTA_DISK || limit->quota == QUOTA_MEMORY
+               ? pool_fill_size_text(amount, limit->arena)
+               : arena_printf(limit->arena, "%lld", (long long)amount);
+}
+
+/* The same with what the change needs, what is left, and what uses a strict quota. */
+static int refuse_growth(struct sql *sql, int64_t project, const struct limit *limit, const struct disk_total *used,
+                         int64_t growth, struct error *err)
+{
+    const char *parts = "";
+    refuse_exceeded(sql, project, limit, err);
+    if (limit->quota < QUOTA_CPU) {
+        return error_hint(err, "it has %lld of %s", (long long)used->sum, limit->text);
+    }
+    for (enum usage_part part = 0; part < USAGE_PARTS && limit->is_strict; part++) {
+        if (used->parts[part] > 0) {
+            parts = arena_printf(limit->arena, "%s%s%s %s", parts, str_empty(parts) ? " (in use: " : ", ",
+                                 disk_usage_part_name(part), amount_text(limit, used->parts[part]));
+        }
+    }
+    const char *end = str_empty(parts) ? "" : ")";
+    if (used->sum > limit->amount) {
+        return error_hint(err, "nothing is left, and the project is %s over it%s%s",
+                          amount_text(limit, used->sum - limit->amount), parts, end);
+    }
+    return error_hint(err, "this needs %s, and %s is left%s%s", amount_text(limit, growth),
+                      amount_text(limit, limit->amount - used->sum), parts, end);
+}
+
 typedef int limit_fn(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err);
 
 /* Calls `check` for each limit that the project sets on instances and volumes, until one fails. */
@@ -313,6 +299,8 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
                       struct error *err)
 {
     int status = STATUS_OK;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
     struct sql_stmt *s = sql_query(
         sql, "SELECT key, value FROM projects_config WHERE project_id = ?1 AND key LIKE 'limits.%' ORDER BY key", "i",
         project);
@@ -323,7 +311,11 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
             quota_parse(limit.quota, limit.text, &limit.amount) != 0) {
             continue;
         }
-        status = check(sql, project, &limit, ud, err);
+        limit.arena = &arena;
+        status = limit.quota == QUOTA_DISK ? disk_usage_is_strict(sql, project, &limit.is_strict, err) : STATUS_OK;
+        if (status == STATUS_OK) {
+            status = check(sql, project, &limit, ud, err);
+        }
         if (status == STATUS_INVALID_ARGUMENT && change != NULL) {
             error_prefix(err, "Failed getting usage of project entities");
         }
@@ -338,51 +330,48 @@ static int each_limit(struct sql *sql, int64_t project, limit_fn *check, const v
     return sql_done(s, err);
 }
 
-static int images_size(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
-{
-    return sql_get_int(sql, bytes, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
-                       project);
-}
-
-/* In a restricted project, root disks and volumes must fit beside the images. Otherwise a tenant could fill limits.disk
- * with images first and then again with volumes. Other projects follow LXD, which does not count images here. */
-static int check_beside_images(struct sql *sql, int64_t project, const struct limit *limit, int64_t total,
-                               struct error *err)
-{
-    struct arena arena;
-    struct restrictions restrictions = {0};
-    int64_t images = 0;
-    arena_init(&arena);
-    const int status = restrictions_load(sql, project, &restrictions, &arena, err);
-    arena_clear(&arena);
-    if (status != STATUS_OK || !restrictions.on) {
-        return status;
-    }
-    if (images_size(sql, project, &images, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (add_saturated(total, images) <= limit->amount) {
-        return STATUS_OK;
-    }
-    struct error refusal = ERROR_INIT;
-    refuse_exceeded(sql, project, limit, &refusal);
-    return error_set(err, refusal.code, "%.900s, including %lld bytes of images", refusal.text, (long long)images);
-}
-
 /* Checks that the stored total can grow by `growth`. */
 static int check_total(struct sql *sql, int64_t project, const struct limit *limit, int64_t growth, struct error *err)
 {
-    int64_t used = 0;
+    struct disk_total used;
     if (total_of(sql, project, limit, REQUIRE_NOTHING, &used, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (add_saturated(used, growth) > limit->amount) {
-        return refuse_exceeded(sql, project, limit, err);
-    }
-    return limit->quota == QUOTA_DISK && limit->pool == NULL
-               ? check_beside_images(sql, project, limit, used + growth, err)
-               : STATUS_OK;
+    return disk_usage_add(used.sum, growth) > limit->amount ? refuse_growth(sql, project, limit, &used, growth, err)
+                                                            : STATUS_OK;
 }
+
+/* ---- schedules ---- */
+
+static bool changes_keys(const struct settings *one, const struct settings *other, const char *prefix)
+{
+    for (size_t i = 0; i < one->count; i++) {
+        const struct setting *setting = &one->items[i];
+        if (str_prefix(setting->key, prefix) && !str_eq(setting->value, settings_get(other, setting->key))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool changes_schedule(const struct settings *before, const struct settings *after, const char *prefix,
+                             const char *key)
+{
+    const char *schedule = settings_get(after, key);
+    return !str_empty(schedule) && !str_eq(schedule, "@never") &&
+           (changes_keys(before, after, prefix) || changes_keys(after, before, prefix));
+}
+
+/* The schedules of a project that is over its quota go on without a check, so they must not be extended then. */
+static bool changes_schedules(const struct settings *before, const struct settings *after)
+{
+    const char *target = settings_get(after, "backups.target");
+    return changes_schedule(before, after, "snapshots.", "snapshots.schedule") ||
+           ((str_empty(target) || str_eq(target, "@member")) &&
+            changes_schedule(before, after, "backups.", "backups.schedule"));
+}
+
+/* ---- instances ---- */
 
 /* Returns an instance's value for a quota. For the quotas that count instances, every instance counts. */
 static const char *instance_value(const struct spec *expanded, enum quota quota)
@@ -441,17 +430,21 @@ static bool attaches_volume(const struct spec *expanded, const char *pool, const
 static int add_left_volumes(struct sql *sql, int64_t project, const struct limit *limit, const struct claims *claims,
                             int64_t *claimed, struct error *err)
 {
-    struct sql_stmt *s = sql_query(sql, left_volumes_query, "i", project);
-    while (sql_next(s)) {
-        const char *name = sql_text(s, 0), *pool = sql_text(s, 2);
-        bool attached = false;
-        for (size_t i = 0; i < claims->count && !attached && covers_pool(limit, pool); i++) {
-            attached = attaches_volume(claims->items[i].after, pool, name) &&
-                       !attaches_volume(claims->items[i].before, pool, name);
-        }
-        *claimed = add_saturated(*claimed, attached ? amount_of(QUOTA_DISK, sql_text(s, 1)) : 0);
+    struct disk_usage_list usage;
+    if (disk_usage_load(sql, project, false, limit->arena, &usage, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return sql_done(s, err);
+    for (size_t k = 0; k < usage.count; k++) {
+        const struct counted_disk *disk = &usage.disks[k];
+        const bool may_count = disk->is_volume && disk->is_left && covers_pool(limit, disk->pool);
+        bool attached = false;
+        for (size_t i = 0; i < claims->count && !attached && may_count; i++) {
+            attached = attaches_volume(claims->items[i].after, disk->pool, disk->name) &&
+                       !attaches_volume(claims->items[i].before, disk->pool, disk->name);
+        }
+        *claimed = disk_usage_add(*claimed, attached ? disk->size : 0);
+    }
+    return STATUS_OK;
 }
 
 /* For the project whose volumes the instances of another project use. */
@@ -459,10 +452,84 @@ static int check_lent_volumes(struct sql *sql, int64_t project, const struct lim
                               struct error *err)
 {
     int64_t claimed = 0;
-    if (limit->quota == QUOTA_DISK && add_left_volumes(sql, project, limit, ud, &claimed, err) != STATUS_OK) {
+    if (limit->quota == QUOTA_DISK && !limit->is_strict &&
+        add_left_volumes(sql, project, limit, ud, &claimed, err) != STATUS_OK) {
         return (int)err->code;
     }
     return claimed > 0 ? check_total(sql, project, limit, claimed, err) : STATUS_OK;
+}
+
+static int64_t replicas_of(const struct spec *expanded)
+{
+    return expanded != NULL ? disk_usage_number(settings_get(&expanded->config, "replica.members")) : 0;
+}
+
+/* What a strict quota counts for an instance with these settings. `stored` is its root disk today, and is empty for a
+ * new instance. A smaller size releases nothing before it is in effect. */
+static int64_t instance_bytes(struct sql *sql, const struct limit *limit, const struct disk_usage_list *usage,
+                              struct counted_disk stored, const struct spec *expanded)
+{
+    const struct device_settings *root = expanded != NULL ? root_device(&expanded->devices) : NULL;
+    if (root == NULL) {
+        return 0;
+    }
+    const int64_t size = amount_of(QUOTA_DISK, instance_value(expanded, QUOTA_DISK)), replicas = replicas_of(expanded);
+    stored.size = size > stored.size ? size : stored.size;
+    stored.replicas = replicas > 0 && disk_usage_replicates(sql, settings_get(&root->options, "pool")) ? replicas : 0;
+    int64_t bytes = counts_instance(limit, expanded) ? disk_usage_of(&stored, true).sum : 0;
+    for (size_t i = 0; i < usage->count && replicas > 0; i++) {
+        struct counted_disk volume = usage->disks[i];
+        if (volume.is_volume && covers_pool(limit, volume.pool) && (stored.id == 0 || volume.member == stored.member) &&
+            attaches_volume(expanded, volume.pool, volume.name) && disk_usage_replicates(sql, volume.pool)) {
+            volume.replicas = replicas;
+            volume.is_left = false;
+            bytes = disk_usage_add(bytes, disk_usage_of(&volume, true).parts[USAGE_REPLICAS]);
+        }
+    }
+    return bytes;
+}
+
+static bool concerns_disks(const struct quota_claim *claim)
+{
+    return claim->before == NULL || replicas_of(claim->before) != replicas_of(claim->after) ||
+           !devices_same(&claim->before->devices, &claim->after->devices);
+}
+
+/* An instance that enters the project comes alone, and brings what it has in its present one. */
+static int load_usage_of(struct sql *sql, int64_t project, const struct quota_claim *claim, struct arena *arena,
+                         struct disk_usage_list *out, struct error *err)
+{
+    if (claim->before == NULL && claim->id != 0 &&
+        sql_get_int(sql, &project, err, "SELECT coalesce((SELECT project_id FROM instances WHERE id = ?1), ?2)", "ii",
+                    claim->id, project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return disk_usage_load(sql, project, true, arena, out, err);
+}
+
+static int check_strict_claims(struct sql *sql, int64_t project, const struct limit *limit, const struct claims *claims,
+                               struct error *err)
+{
+    struct disk_usage_list usage = {};
+    int64_t released = 0, claimed = 0;
+    bool schedules = false;
+    for (size_t i = 0; i < claims->count; i++) {
+        const struct quota_claim *claim = &claims->items[i];
+        schedules = schedules || (claim->before != NULL && counts_instance(limit, claim->after) &&
+                                  changes_schedules(&claim->before->config, &claim->after->config));
+        if (!concerns_disks(claim)) {
+            continue;
+        }
+        if (!usage.is_strict && load_usage_of(sql, project, claim, limit->arena, &usage, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        const struct counted_disk *found = disk_usage_find(&usage, false, claim->id);
+        const struct counted_disk stored = found != NULL ? *found : (struct counted_disk){};
+        released = disk_usage_add(released, instance_bytes(sql, limit, &usage, stored, claim->before));
+        claimed = disk_usage_add(claimed, instance_bytes(sql, limit, &usage, stored, claim->after));
+    }
+    const int64_t growth = claimed > released ? claimed - released : 0;
+    return growth > 0 || schedules ? check_total(sql, project, limit, growth, err) : STATUS_OK;
 }
 
 static bool is_accepted_zero(const struct quota_claim *claim, enum quota quota, const char *value)
@@ -486,8 +553,11 @@ static int check_claims(struct sql *sql, int64_t project, const struct limit *li
         if (counts && amount_of(quota, after) == 0 && !is_accepted_zero(claim, quota, after)) {
             return refuse_without_size(sql, project, limit, false, claim->name, after, err);
         }
-        released = add_saturated(released, amount_of(quota, before));
-        claimed = add_saturated(claimed, amount_of(quota, after));
+        released = disk_usage_add(released, amount_of(quota, before));
+        claimed = disk_usage_add(claimed, amount_of(quota, after));
+    }
+    if (limit->is_strict) {
+        return check_strict_claims(sql, project, limit, claims, err);
     }
     if (quota == QUOTA_DISK && claims->with_volumes &&
         add_left_volumes(sql, project, limit, claims, &claimed, err) != STATUS_OK) {
@@ -562,6 +632,25 @@ int quota_check_instance_limits(struct sql *sql, int64_t project, const char *na
     return each_limit(sql, project, check_instance_limit, &claim, NULL, err);
 }
 
+/* ---- volumes ---- */
+
+/* Sets *out to the stored volume, wherever it is. It stays unchanged for a new one. */
+static int load_volume(struct sql *sql, int64_t id, struct arena *arena, struct counted_disk *out, struct error *err)
+{
+    struct disk_usage_list usage;
+    int64_t project = 0;
+    if (sql_get_int(sql, &project, err, "SELECT coalesce(max(project_id), 0) FROM storage_volumes WHERE id = ?1", "i",
+                    id) != STATUS_OK ||
+        disk_usage_load(sql, project, true, arena, &usage, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct counted_disk *found = disk_usage_find(&usage, true, id);
+    if (found != NULL) {
+        *out = *found;
+    }
+    return STATUS_OK;
+}
+
 static int check_volume(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
     const struct quota_volume_claim *claim = ud;
@@ -570,33 +659,39 @@ static int check_volume(struct sql *sql, int64_t project, const struct limit *li
         counts_pool(sql, limit, claim->pool_after, &counts, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!counts || (counted && str_eq(claim->size_before, claim->size_after))) {
-        return STATUS_OK;
+    const char *before = settings_get(claim->before, "size"), *after = settings_get(claim->after, "size");
+    const bool schedules = limit->is_strict && changes_schedules(claim->before, claim->after);
+    if (!counts || (counted && str_eq(before, after))) {
+        return counts && schedules ? check_total(sql, project, limit, 0, err) : STATUS_OK;
     }
-    const int64_t size = amount_of(QUOTA_DISK, claim->size_after);
-    if (size == 0) {
-        return refuse_without_size(sql, project, limit, true, claim->name, claim->size_after, err);
+    if (amount_of(QUOTA_DISK, after) == 0) {
+        return refuse_without_size(sql, project, limit, true, claim->name, after, err);
     }
-    const int64_t growth = size - (counted ? amount_of(QUOTA_DISK, claim->size_before) : 0);
-    return growth > 0 ? check_total(sql, project, limit, growth, err) : STATUS_OK;
+    struct counted_disk disk = {.size = amount_of(QUOTA_DISK, before)};
+    if (limit->is_strict && load_volume(sql, claim->id, limit->arena, &disk, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t released = counted ? disk_usage_of(&disk, limit->is_strict).sum : 0;
+    disk.size = amount_of(QUOTA_DISK, after);
+    const int64_t growth = disk_usage_of(&disk, limit->is_strict).sum - released;
+    return growth > 0 || schedules ? check_total(sql, project, limit, growth > 0 ? growth : 0, err) : STATUS_OK;
 }
 
 int quota_check_volume(struct sql *sql, int64_t project, const struct quota_volume_claim *claim, struct error *err)
 {
-    if (claim->pool_before == claim->pool_after && str_eq(claim->size_before, claim->size_after)) {
-        return STATUS_OK;
-    }
     return each_limit(sql, project, check_volume, claim, claim->pool_before == 0 ? "volume creation" : "volume update",
                       err);
 }
 
+/* ---- stored totals ---- */
+
 static int check_stored(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
-    int64_t used = 0;
+    struct disk_total used;
     if (total_of(sql, project, limit, REQUIRE_AMOUNT, &used, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return used > limit->amount ? refuse_exceeded(sql, project, limit, err) : STATUS_OK;
+    return used.sum > limit->amount ? refuse_growth(sql, project, limit, &used, 0, err) : STATUS_OK;
 }
 
 int quota_check(struct sql *sql, int64_t project, const char *change, struct error *err)
@@ -604,18 +699,130 @@ int quota_check(struct sql *sql, int64_t project, const char *change, struct err
     return each_limit(sql, project, check_stored, NULL, change, err);
 }
 
-int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
+struct comparison {
+    const struct quota_write *write;
+    int64_t project;
+    struct disk_usage_list before, after; /* empty unless the quota is strict */
+};
+
+/* A failover must not end the schedules, so they do not see the copies that it has left. */
+static int check_growth(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
-    int64_t used = 0, images = 0;
-    int status = quota_limit(sql, project, QUOTA_DISK, bytes, err);
-    if (status != STATUS_OK || *bytes == QUOTA_NONE) {
-        return status;
+    const struct comparison *in = ud;
+    const struct disk_total before = disk_usage_total(&in->before, limit->pool);
+    const struct disk_total after = disk_usage_total(&in->after, limit->pool);
+    const int64_t ignored = in->write->is_scheduled ? before.parts[USAGE_LOST] : 0;
+    const bool goes_on = in->write->is_scheduled && before.sum - ignored > limit->amount;
+    if (!limit->is_strict || goes_on || after.sum <= before.sum || after.sum - ignored <= limit->amount) {
+        return STATUS_OK;
     }
-    if (quota_used(sql, project, QUOTA_DISK, false, &used, err) != STATUS_OK ||
-        images_size(sql, project, &images, err) != STATUS_OK) {
+    return refuse_growth(sql, project, limit, &before, after.sum - before.sum, err);
+}
+
+static int begin_comparison(struct sql *sql, struct comparison *in, struct arena *arena, struct error *err)
+{
+    bool is_strict = false;
+    if (disk_usage_is_strict(sql, in->project, &is_strict, err) != STATUS_OK) {
         return (int)err->code;
     }
-    used = add_saturated(used, images);
-    *bytes = used < *bytes ? *bytes - used : 0;
+    return is_strict ? disk_usage_load(sql, in->project, true, arena, &in->before, err) : STATUS_OK;
+}
+
+static int end_comparison(struct sql *sql, struct comparison *in, struct arena *arena, struct error *err)
+{
+    if (!in->before.is_strict) {
+        return STATUS_OK;
+    }
+    if (disk_usage_load(sql, in->project, true, arena, &in->after, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return each_limit(sql, in->project, check_growth, in, in->write->change, err);
+}
+
+int quota_write(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct quota_write *write = ud;
+    struct comparison own = {.write = write}, lender = {.write = write};
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    if (sql_get_int(sql, &own.project, err, "SELECT coalesce(max(id), 0) FROM projects WHERE name = ?1", "s",
+                    project_or_default(write->project)) != STATUS_OK) {
+        return (int)err->code;
+    }
+    lender.project = project_of_feature(sql, own.project, "features.storage.volumes");
+    if (begin_comparison(sql, &own, &arena, err) != STATUS_OK ||
+        (lender.project != own.project && begin_comparison(sql, &lender, &arena, err) != STATUS_OK) ||
+        write->fn(sql, write->ud, result, err) != STATUS_OK || end_comparison(sql, &own, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return end_comparison(sql, &lender, &arena, err);
+}
+
+/* ---- what is left ---- */
+
+struct remainder {
+    const char *pool;
+    int64_t of_project, of_pools; /* QUOTA_NONE without such limits */
+    bool has_pool;                /* `pool` has a limit */
+};
+
+/* A limit of 0 only excludes its pool. */
+static int add_remainder(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
+{
+    struct remainder *out = *(struct remainder *const *)ud;
+    struct disk_usage_list usage;
+    if (limit->quota != QUOTA_DISK || (limit->pool != NULL && (!limit->is_strict || limit->amount == 0))) {
+        return STATUS_OK;
+    }
+    if (disk_usage_load(sql, project, limit->is_strict, limit->arena, &usage, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const int64_t images = limit->is_strict ? 0 : usage.images;
+    const int64_t used = disk_usage_add(disk_usage_total(&usage, limit->pool).sum, images);
+    const int64_t left = used < limit->amount ? limit->amount - used : 0;
+    if (limit->pool == NULL) {
+        out->of_project = left;
+    } else {
+        out->of_pools = disk_usage_add(out->of_pools != QUOTA_NONE ? out->of_pools : 0, left);
+        out->has_pool = out->has_pool || str_eq(out->pool, limit->pool);
+    }
     return STATUS_OK;
+}
+
+int quota_left_for_pool(struct sql *sql, int64_t project, const char *pool, int64_t *bytes, struct error *err)
+{
+    struct remainder left = {.pool = pool, .of_project = QUOTA_NONE, .of_pools = QUOTA_NONE};
+    const int status = each_limit(sql, project, add_remainder, &(struct remainder *){&left}, NULL, err);
+    *bytes = left.of_project != QUOTA_NONE || (!str_empty(pool) && !left.has_pool) ? left.of_project : left.of_pools;
+    return status;
+}
+
+int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
+{
+    int64_t limit = 0, images = 0;
+    if (quota_left_for_pool(sql, project, NULL, bytes, err) != STATUS_OK ||
+        quota_limit(sql, project, QUOTA_DISK, &limit, err) != STATUS_OK ||
+        sql_get_int(sql, &images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
+                    project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (limit == QUOTA_NONE && *bytes != QUOTA_NONE) { /* no pool has counted them */
+        *bytes = *bytes > images ? *bytes - images : 0;
+    }
+    return STATUS_OK;
+}
+
+int quota_of_pool(struct sql *sql, int64_t project, int64_t pool, int64_t *bytes, struct error *err)
+{
+    struct sql_stmt *s = sql_query(
+        sql,
+        "SELECT value FROM projects_config WHERE project_id = ?1 AND key IN ('limits.disk', (SELECT '" QUOTA_POOL_PREFIX
+        "' || name FROM storage_pools WHERE id = ?2)) AND EXISTS (" STRICT_QUOTA_PROJECTS " AND project_id = ?1)",
+        "ii", project, pool);
+    *bytes = 0;
+    while (sql_next(s)) {
+        const int64_t amount = amount_of(QUOTA_DISK, sql_text(s, 0)), limit = amount > 0 ? amount : 1;
+        *bytes = *bytes == 0 || limit < *bytes ? limit : *bytes;
+    }
+    return sql_done(s, err);
 }

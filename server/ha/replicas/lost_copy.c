@@ -165,8 +165,8 @@ int replica_take_snapshot(struct sql *sql, const struct instance *instance, cons
     const int status =
         sql_exec(sql, err,
                  "INSERT INTO instances_snapshots (instance_id, name, volume, creation_date, expiry_date,"
-                 " instance, volume_settings) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
-                 " volume_settings FROM instances_snapshots WHERE id = ?2",
+                 " instance, volume_settings, bytes) SELECT ?1, name, ?3, creation_date, expiry_date, instance,"
+                 " volume_settings, bytes FROM instances_snapshots WHERE id = ?2",
                  "iis", owner, copy->snapshot, copy->volume);
     if (status != STATUS_OK || sql_changes(sql) == 0) {
         return status;

@@ -17,6 +17,7 @@
 #include "server/core/base/view.h"
 #include "server/services/instances/create/disk_source.h"
 #include "server/services/instances/create/foreign_hardware.h"
+#include "upload_limit.h"
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -152,15 +153,25 @@ static const ProtobufCBinaryData *data_of(const ProtobufCMessage *message)
                : &((const Covey__V1__ImportInstanceRequest *)message)->data;
 }
 
+static int write_chunk(struct host_backup_upload *upload, struct upload_limit *limit, const ProtobufCBinaryData *data,
+                       struct error *err)
+{
+    if (upload_limit_add(limit, data->len, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return host_backup_write(upload, data->data, data->len, err);
+}
+
 static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, struct host_backup_upload *upload,
                           struct error *err)
 {
     struct arena arena;
     struct input_end end = {0};
-    if (input_end_note(&end, first, err) != STATUS_OK) {
+    AUTO(upload_limit_end) struct upload_limit limit = {};
+    if (input_end_note(&end, first, err) != STATUS_OK || upload_limit_begin(call, first, &limit, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = host_backup_write(upload, data_of(first)->data, data_of(first)->len, err);
+    int status = write_chunk(upload, &limit, data_of(first), err);
     arena_init(&arena);
     while (status == STATUS_OK) {
         ProtobufCMessage *message = NULL;
@@ -172,7 +183,7 @@ static int receive_upload(struct rpc_call *call, const ProtobufCMessage *first, 
         if (status == STATUS_OK) {
             const ProtobufCBinaryData *data = data_of(message);
             status = data->len <= CHUNK_BYTES_MAX
-                         ? host_backup_write(upload, data->data, data->len, err)
+                         ? write_chunk(upload, &limit, data, err)
                          : error_invalid(err, "data", "data: a message may carry at most %d bytes", CHUNK_BYTES_MAX);
         }
         crash_point("import:half");

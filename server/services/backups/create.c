@@ -1,8 +1,10 @@
 /* The requests for backups. The rows of the set are inserted with the operation, which make.c runs. */
 #include "set.h"
 
+#include "proto/rpc/account.h"
 #include "server/cluster/members.h"
 #include "server/cluster/offline.h"
+#include "server/core/base/disk_usage.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/base/timestamp.h"
@@ -90,6 +92,28 @@ static int choose_format(struct sql *sql, struct backup_request *in, struct erro
     return status;
 }
 
+/* A quota admits a backup when its size is known, so it bounds the unfinished ones by their number. */
+static int check_unfinished(struct sql *sql, const struct backup_request *in, struct error *err)
+{
+    const struct backup_filter owner = backup_filter_of(&in->owner);
+    int64_t count = 0;
+    if (str_eq(in->caller->address, SCHEDULER_ADDRESS)) {
+        return STATUS_OK;
+    }
+    if (sql_get_int(
+            sql, &count, err,
+            "SELECT count(*) FROM backups WHERE (instance_id = ?1 OR storage_volume_id = ?2) AND operation <> ''"
+            " AND (SELECT id FROM projects WHERE name = ?3) IN (" STRICT_QUOTA_PROJECTS ")",
+            "iis", owner.instance, owner.volume, in->owner.project) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count == 0 ? STATUS_OK
+                      : error_because(err, CAUSE_BUSY, STATUS_ABORTED,
+                                      "Another backup of \"%s\" is being created, and the project's disk quota allows "
+                                      "one at a time",
+                                      in->owner.name);
+}
+
 static int insert_backup(struct sql *sql, struct backup_request *in, const char *uuid, struct error *err)
 {
     int64_t count = 0;
@@ -104,7 +128,7 @@ static int insert_backup(struct sql *sql, struct backup_request *in, const char 
         return unfinished_refuse(instance, err);
     }
     if (backup_check_upload(sql, in->request, &in->owner, in->caller, in->arena, err) != STATUS_OK ||
-        (in->optimized && choose_format(sql, in, err) != STATUS_OK)) {
+        check_unfinished(sql, in, err) != STATUS_OK || (in->optimized && choose_format(sql, in, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const struct backup_filter owner = backup_filter_of(&in->owner);

@@ -5,9 +5,11 @@
 
 #include "facts.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/account.h"
 #include "restic.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/quota.h"
 #include "server/core/operations/warn.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/backups/consistency.h"
@@ -527,7 +529,9 @@ static int complete_set(struct backup_run *run, struct error *err)
             return backup_fail_retention(run->op, err);
         }
     }
-    return op_write(run->op, "made", write_made, run, NULL, err);
+    struct quota_write write = {op_project(run->op), "backup creation", write_made, run,
+                                str_eq(op_requestor(run->op)->address, SCHEDULER_ADDRESS)};
+    return op_write(run->op, "made", quota_write, &write, NULL, err);
 }
 
 static void remove_copies(const struct backup_run *run)

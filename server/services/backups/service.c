@@ -9,6 +9,7 @@
 #include "stored.h"
 #include "superseded.h"
 #include "target.h"
+#include "upload_limit.h"
 #include <stdcountof.h>
 
 static const struct rpc_binding bindings[] = {
@@ -47,6 +48,7 @@ static const struct rpc_binding of_repositories[] = {
 };
 static const struct rpc_binding between_members[] = {
     RPC_METHOD(Internal_Backups, LocateBackup, locate_backup),
+    RPC_METHOD(Internal_Backups, GetUploadLimit, get_upload_limit),
     RPC_METHOD(Internal_Backups, ChooseImporter, choose_backup_importer),
     RPC_METHOD(Internal_Backups, RestoreInstance, restore_instance),
     RPC_METHOD(Internal_Backups, RestoreVolume, restore_volume),

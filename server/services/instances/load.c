@@ -1,6 +1,7 @@
 /* One instance from the database (scan.c reads the rows), what its agent needs of it, and its single settings.
  * Thread: any, inside a transaction. */
 #include "instance.h"
+#include "server/core/base/quota.h"
 #include "server/services/instances/read/pending_items.h"
 #include "server/services/instances/read/ovn_nics.h"
 #include "server/services/instances/run/power.h"
@@ -120,6 +121,11 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     if (restrictions_load(sql, instance->project_id, &restrictions, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
+    if (quota_of_pool(sql, instance->project_id, instance->pool_id, &spec->quota, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    spec->unpacks_alone =
+        spec->quota > 0 && project_of_feature(sql, instance->project_id, "features.images") == instance->project_id;
     spec->disk_paths = restrictions.on ? arena_strdup(arena, restriction_value(&restrictions, "restricted.devices.disk.paths")) : spec->disk_paths;
     if (networks_named_addresses(sql, &instance->expanded.devices, arena, &spec->named_addresses,
                                  &spec->n_named_addresses, err) != STATUS_OK) {

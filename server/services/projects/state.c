@@ -1,5 +1,6 @@
 /* GetProjectState: a project's limits and its usage of them. Runs on the leader. */
 #include "projects.h"
+#include "server/core/base/disk_usage.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 
@@ -47,6 +48,26 @@ static int read_pools(struct sql *sql, const struct usage *usage, int64_t projec
     return sql_done(s, err);
 }
 
+/* Adds disk-PART for each part of a strict quota. */
+static int read_parts(struct sql *sql, const struct usage *usage, int64_t project, struct error *err)
+{
+    struct disk_usage_list disks;
+    bool is_strict = false;
+    if (disk_usage_is_strict(sql, project, &is_strict, err) != STATUS_OK ||
+        (is_strict && disk_usage_load(sql, project, true, usage->arena, &disks, err) != STATUS_OK)) {
+        return (int)err->code;
+    }
+    if (!is_strict) {
+        return STATUS_OK;
+    }
+    const struct disk_total total = disk_usage_total(&disks, NULL);
+    for (enum usage_part part = 0; part < USAGE_PARTS; part++) {
+        add_resource(usage, arena_printf(usage->arena, "disk-%s", disk_usage_part_name(part)), QUOTA_NONE,
+                     total.parts[part]);
+    }
+    return STATUS_OK;
+}
+
 static int read_usage(struct sql *sql, void *ud, struct error *err)
 {
     const struct usage *usage = ud;
@@ -63,7 +84,7 @@ static int read_usage(struct sql *sql, void *ud, struct error *err)
         }
         add_resource(usage, quota_key(quota) + strlen("limits."), limit, used);
     }
-    return read_pools(sql, usage, project, err);
+    return read_parts(sql, usage, project, err) == STATUS_OK ? read_pools(sql, usage, project, err) : (int)err->code;
 }
 
 int projects__state(struct rpc_call *call, const Covey__V1__GetProjectStateRequest *request,

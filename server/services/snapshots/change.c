@@ -306,6 +306,7 @@ int snapshot_restore_content(const struct snapshot_owner *owner, const struct sn
 {
     Covey__Internal__V1__RestoreVolumeRequest request = COVEY__INTERNAL__V1__RESTORE_VOLUME_REQUEST__INIT;
     request.volume = target->volume;
+    request.volume->arrives = true; /* the disk may have shrunk since */
     request.snapshot = target->snapshot_volume;
     const int status = agent_restore_volume(to_agent_as_leader(target->object.member, target->arena, owner->copy_ms),
                                             &request, NULL, err);

@@ -6,8 +6,10 @@
 
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/quota.h"
 #include "server/core/operations/warn.h"
 #include "server/core/scheduler/self_request.h"
+#include "server/services/transfer/arrival.h"
 #include "server/services/transfer/copies.h"
 #include "server/services/transfer/failure.h"
 #include <inttypes.h>
@@ -101,15 +103,19 @@ int snapshot_create(const struct snapshot_owner *owner, struct rpc_call *call, c
 
 /* ---- the volume ---- */
 
+enum { NOT_MEASURED = -2 };
+
 struct creation {
     const struct snapshot_owner *owner;
     struct op *op;
-    bool is_step; /* of an operation that does more, and that does not fail with the snapshot */
+    bool is_step;        /* of an operation that does more, and that does not fail with the snapshot */
+    const char *project; /* of a step, whose operation may span projects */
     struct snapshot_selection selection;
     struct snapshot_target target;
     bool found;
     struct snapshot_companions companions;
     const char *consistency;
+    int64_t *bytes; /* of the companions and then of the target; NOT_MEASURED without a strict quota */
 };
 
 static int read_creation(struct sql *sql, void *ud, struct error *err)
@@ -140,9 +146,10 @@ static int write_step(struct op *op, const char *step, int64_t object, db_write_
 }
 
 static int complete_row(struct sql *sql, const struct creation *in, const struct snapshot_owner *owner,
-                        const struct snapshot_target *target, struct error *err)
+                        const struct snapshot_target *target, int64_t bytes, struct error *err)
 {
     if (snapshot_row_store(sql, owner->table, &target->row, "", err) != STATUS_OK ||
+        (bytes != NOT_MEASURED && arrival_store_bytes(sql, target->row.volume, bytes, err) != STATUS_OK) ||
         (!str_empty(in->consistency) && owner->store_consistency(sql, target, in->consistency, err) != STATUS_OK)) {
         return (int)err->code;
     }
@@ -154,11 +161,33 @@ static int write_complete(struct sql *sql, void *ud, struct buf *result, struct 
 {
     const struct creation *in = ud;
     for (size_t i = 0; i < in->companions.count; i++) {
-        if (complete_row(sql, in, in->companions.owner, &in->companions.items[i], err) != STATUS_OK) {
+        if (complete_row(sql, in, in->companions.owner, &in->companions.items[i], in->bytes[i], err) != STATUS_OK) {
             return (int)err->code;
         }
     }
-    return complete_row(sql, in, in->owner, &in->target, err);
+    return complete_row(sql, in, in->owner, &in->target, in->bytes[in->companions.count], err);
+}
+
+static bool is_scheduled(const struct creation *in)
+{
+    return str_eq(op_requestor(in->op)->address, SCHEDULER_ADDRESS);
+}
+
+/* Only the finished snapshots tell how much of the quota they need. */
+static int admit_and_complete(struct creation *in, struct error *err)
+{
+    struct arena *arena = in->target.arena;
+    in->bytes = arena_alloc(arena, (in->companions.count + 1) * sizeof *in->bytes);
+    for (size_t i = 0; i <= in->companions.count; i++) {
+        const struct snapshot_target *one = i < in->companions.count ? &in->companions.items[i] : &in->target;
+        if (one->volume->quota == 0 ||
+            !arrival_measure(in->target.object.member, one->snapshot_volume, arena, &in->bytes[i])) {
+            in->bytes[i] = NOT_MEASURED;
+        }
+    }
+    struct quota_write write = {in->project != NULL ? in->project : op_project(in->op), "snapshot creation",
+                                write_complete, in, is_scheduled(in)};
+    return write_step(in->op, "taken", in->target.object.id, quota_write, &write, err);
 }
 
 static SnapshotRequest *describe_snapshot(const struct snapshot_target *target)
@@ -185,7 +214,7 @@ static int create_volumes(struct creation *in, struct error *err)
                                                : agent_snapshot_volume(route, request, &response, err);
     crash_point("snapshot:made");
     in->consistency = status == STATUS_OK && response != NULL ? response->consistency : "";
-    if (status != STATUS_OK || write_step(in->op, "taken", target->object.id, write_complete, in, err) != STATUS_OK) {
+    if (status != STATUS_OK || admit_and_complete(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!in->is_step && !str_empty(in->consistency)) {
@@ -217,7 +246,7 @@ static int read_again(struct creation *in, struct error *err)
 
 static enum job_kind creation_kind(const struct creation *in)
 {
-    if (!str_eq(op_requestor(in->op)->address, SCHEDULER_ADDRESS)) {
+    if (!is_scheduled(in)) {
         return in->owner->job_kind;
     }
     return job_kind_object(in->owner->job_kind) == JOB_ON_VOLUME ? JOB_VOLUME_SCHEDULED_SNAPSHOT
@@ -308,8 +337,12 @@ int snapshot_create_in_step(const struct snapshot_owner *owner, struct op *op, i
     struct arena arena; /* the threads of a bulk operation cannot share the operation's arena */
     arena_init(&arena);
     struct step_row row = {{.owner = owner, .request = request, .target.arena = &arena}, op_uuid(op)};
-    struct creation creation = {
-        .owner = owner, .op = op, .is_step = true, .selection.object = object, .target.arena = &arena};
+    struct creation creation = {.owner = owner,
+                                .op = op,
+                                .is_step = true,
+                                .project = request->project,
+                                .selection.object = object,
+                                .target.arena = &arena};
     int status = write_step(op, "startup-snapshot", object, insert_step_row, &row, err);
     if (status == STATUS_OK) {
         status = complete_creation(&creation, err);

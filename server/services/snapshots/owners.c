@@ -13,6 +13,7 @@ void snapshot_owner_register(const struct snapshot_owner *owner)
     covey_assert(count < SNAPSHOT_OWNERS_MAX);
     if (count == 0) {
         scheduler_add(&snapshot__sweep_job);
+        scheduler_add(&snapshot__measure_job);
     }
     owners[count++] = owner;
     op_register(owner->create_kind);

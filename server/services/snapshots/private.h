@@ -33,6 +33,6 @@ int snapshot__stored_request(struct op *op, struct snapshot_request *out, struct
 int snapshot__find(const struct snapshot_owner *owner, struct sql *sql, const struct snapshot_request *request,
                    struct snapshot_target *target, struct error *err);
 
-extern const struct scheduler_job snapshot__sweep_job;
+extern const struct scheduler_job snapshot__sweep_job, snapshot__measure_job;
 
 #endif

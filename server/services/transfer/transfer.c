@@ -1,6 +1,7 @@
 /* The steps that all sources share; see transfer.h. An image is also a source, and needs no file of its own. */
 #include "source.h"
 
+#include "arrival.h"
 #include "route.h"
 #include "server/agent/registry/registry.h"
 #include "server/cluster/agents.h"
@@ -253,13 +254,19 @@ int transfer_run_snapshots(struct transfer *transfer, struct error *err)
     if (transfer->snapshot_count == 0 || transfer->source->fetch_snapshots == NULL) {
         return STATUS_OK;
     }
+    transfer__announce_arrival(transfer);
     return transfer->source->fetch_snapshots(transfer, err);
 }
 
 int transfer_run_volume(struct transfer *transfer, struct error *err)
 {
     covey_assert(transfer->source != NULL && transfer->volume.target != NULL);
-    return transfer->source->fetch_volume(transfer, err);
+    transfer__announce_arrival(transfer);
+    if (transfer->source->fetch_volume(transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    transfer__measure_arrival(transfer);
+    return STATUS_OK;
 }
 
 int transfer_run(struct transfer *transfer, struct error *err)

@@ -35,6 +35,8 @@ struct transfer_part {
     /* Snapshots only. */
     int64_t row;             /* at the source; 0 if that is outside this cluster */
     const char *consistency; /* of a custom volume's snapshot; may be NULL */
+    bool is_measured;        /* see arrival.h */
+    int64_t bytes;
     const char *name;
     int64_t created_ns, expires_ns;
     Covey__V1__InstanceSnapshot *was; /* the configuration of an instance's snapshot */
@@ -51,6 +53,7 @@ struct transfer {
     const char *subject; /* optional: precedes the errors of its copy, if the operation has several volumes */
 
     /* The destination. */
+    bool arrives; /* the data is new to its project, unlike that of a move or a replica; see arrival.h */
     uint64_t member;
     struct copy_owner owner;
     Covey__Internal__V1__InstanceSpec *instance; /* NULL for a custom volume */

@@ -353,13 +353,13 @@ static int check_quota(struct sql *sql, const struct volume_admission *in, struc
 {
     const struct volume *next = in->next;
     const bool is_new = in->current == NULL || in->current->project_id != next->project_id;
-    const char *before = is_new ? NULL : settings_get(&in->current->config, "size");
     const char *after = settings_get(&next->config, "size");
-    const struct quota_volume_claim claim = {.name = next->name,
+    const struct quota_volume_claim claim = {.id = in->current != NULL ? in->current->id : 0,
+                                             .name = next->name,
                                              .pool_before = is_new ? 0 : in->current->pool_id,
                                              .pool_after = next->pool_id,
-                                             .size_before = before,
-                                             .size_after = after};
+                                             .before = is_new ? &(struct settings){} : &in->current->config,
+                                             .after = &next->config};
     const int status = quota_check_volume(sql, next->project_id, &claim, err);
     const bool size_is_zero = after != NULL && volume_size(&next->config) == 0;
     return status != STATUS_OK && size_is_zero && is_waived(in, err) ? STATUS_OK : status;

@@ -253,7 +253,8 @@ int volume_spec(struct sql *sql, const struct volume *volume, struct arena *aren
     (*out)->shifted = volume_flag(&volume->config, VOLUME_SHIFTED);
     (*out)->unmapped = volume_is_unmapped(volume);
     describe_initial(&volume->config, *out);
-    if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK) {
+    if (pool_spec_of(sql, volume->pool_id, volume->member, &(*out)->pool, arena, err) != STATUS_OK ||
+        quota_of_pool(sql, volume->project_id, volume->pool_id, &(*out)->quota, err) != STATUS_OK) {
         return (int)err->code;
     }
     prefer_own((*out)->pool, &volume->config, arena);

@@ -10,6 +10,7 @@
 #include "server/model/devices/volume_source.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/pools.h"
+#include "server/services/transfer/arrival.h"
 #include <string.h>
 
 #define FEATURE "features.storage.volumes"
@@ -327,7 +328,8 @@ int new_volumes_store(struct sql *sql, const struct new_volumes *set, struct vol
 {
     for (size_t i = 0; i < set->count; i++) {
         struct volume_task *task = &set->items[i]->task;
-        if (transfer_claim(sql, &task->transfer, err) != STATUS_OK || volume_task_store(sql, task, err) != STATUS_OK) {
+        if (transfer_claim(sql, &task->transfer, err) != STATUS_OK || volume_task_store(sql, task, err) != STATUS_OK ||
+            arrival_store(sql, &task->transfer, err) != STATUS_OK) {
             return name_failure(set->items[i], err);
         }
     }

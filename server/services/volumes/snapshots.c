@@ -85,7 +85,8 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table volume_snapshot_table = {
     .name = "storage_volumes_snapshots",
     .object_column = "storage_volume_id",
-    .objects = "SELECT id, node_id, storage_pool_id, '' AS project, '' AS name, volume AS uuid FROM storage_volumes",
+    .objects = "SELECT id, node_id, storage_pool_id, project_id, '' AS project, '' AS name, volume AS uuid"
+               " FROM storage_volumes",
     .abandoned = "TRUE",
     .columns = "description, settings",
     .size = sizeof(struct volume_snapshot),

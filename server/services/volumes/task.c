@@ -4,9 +4,11 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/quota.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/operations/warn.h"
 #include "server/services/pools/pools.h"
+#include "server/services/transfer/arrival.h"
 #include "server/services/transfer/failure.h"
 #include "server/services/transfer/source_claim.h"
 
@@ -143,6 +145,7 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
         }
     }
     transfer->moves = task->steps->moves;
+    transfer->arrives = !transfer->moves;
     covey__internal__v1__volume_spec__init(target);
     target->kind = VOLUME_CUSTOM;
     target->id = transfer->id;
@@ -151,6 +154,9 @@ static int set_endpoints(struct sql *sql, struct volume_task *task, struct error
     target->iso = volume_content_number(task->content) == CONTENT_ISO;
     target->unmapped = source != NULL ? source->unmapped : volume_flag(&config, VOLUME_UNMAPPED);
     transfer_to_custom(transfer, request->member, owner_of(op_uuid(transfer->op), request->pool), target);
+    if (quota_of_pool(sql, request->project, request->pool, &target->quota, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     return pool_spec_of(sql, request->pool, request->member, &target->pool, task->arena, err);
 }
 
@@ -192,7 +198,7 @@ static int write_result(struct sql *sql, void *ud, struct buf *result, struct er
         copies_give_up(sql, uuid, err) != STATUS_OK) { /* an upload is no longer needed */
         return (int)err->code;
     }
-    return task->steps->store(sql, task, err);
+    return task->steps->store(sql, task, err) == STATUS_OK ? arrival_store(sql, &task->transfer, err) : (int)err->code;
 }
 
 /* ---- the run ---- */
@@ -249,7 +255,8 @@ static int transfer_and_store(struct volume_task *task, struct job *job, struct 
     if (op_end_cancellation(task->transfer.op, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return op_write(task->transfer.op, steps->store_step, write_result, task, NULL, err);
+    struct quota_write write = {op_project(task->transfer.op), "volume creation", write_result, task};
+    return op_write(task->transfer.op, steps->store_step, quota_write, &write, NULL, err);
 }
 
 /* No instance may use a volume whose content is replaced or taken away. */

@@ -41,7 +41,7 @@ def images_count_against_the_disk_quota():
                (rest.patch, "/1.0/instances/c", root("4MiB")),
                (rest.patch, "/1.0/profiles/default", root("4MiB"))]
     for send, path, body in growing:
-        refused(400, "bytes of images", send, f"{path}?project=t", body)
+        refused(400, "images 4.0 MiB", send, f"{path}?project=t", body)
 
     # Other projects follow LXD, whose test suite relies on images not being counted.
     rest.patch("/1.0/projects/t", {"config": {"restricted": "false"}})

@@ -146,6 +146,7 @@ DIFFERENCES = {
     "Unknown fields": (OTHER_RESULT, []),
     "Overlapping subnets": (OTHER_RESULT, []),
     "Sizes without quotas": (OTHER_RESULT, []),
+    "Quotas of tenants": (OTHER_RESULT, []),
     "Attributes in transfers": (OTHER_RESULT, []),
     "Modes and directories": (OTHER_RESULT, []),
     "Incomplete answers": (OTHER_RESULT, []),

@@ -69,7 +69,7 @@ int run_project_info(struct cli *cli, struct error *err)
         const double amounts[] = {json_number_value(json_object_get(resource, "Limit")),
                                   json_number_value(json_object_get(resource, "Usage"))};
         for (size_t i = 0; i < 2; i++)
-            shown[i] = amounts[i] < 0 ? xstrdup("UNLIMITED")
+            shown[i] = amounts[i] < 0 ? xstrdup(str_prefix(key, "disk-") ? "(part of DISK)" : "UNLIMITED")
                        : bytes        ? cli_bytes(amounts[i])
                                       : xasprintf("%.0f", amounts[i]);
         char *upper = xstrdup(key);

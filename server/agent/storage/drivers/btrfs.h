@@ -30,6 +30,8 @@ bool btrfs__was_modified(const char *path);
 int btrfs__limit(const char *path, int64_t bytes, struct error *err);
 int64_t btrfs__used(const char *path);
 int64_t btrfs__quota(const char *path);
+int64_t btrfs__used_nested(const char *path);
+int btrfs__confine(const char *path, struct error *err);
 /* Starts a rescan if the directory's file system has inconsistent quotas. `only_with_limits` leaves a file system
  * without any limit alone, because it may be the administrator's. */
 void btrfs__repair_quotas(const char *folder, bool only_with_limits);

@@ -2,6 +2,7 @@
  * Any thread. */
 #include "btrfs.h"
 
+#include "proto/core/cleanup.h"
 #include "server/agent/system/threads.h"
 #include <btrfsutil.h>
 #include <dirent.h>
@@ -17,6 +18,9 @@
 #include <unistd.h>
 
 enum { WATCH_INTERVAL_MS = 5000, ATTRIBUTE_BYTES_MAX = 64 };
+
+/* With a volume's ID, this names the quota group of level 1 that it shares with its nested subvolumes, if it has one. */
+constexpr uint64_t SHARED_GROUP = UINT64_C(1) << 48;
 
 static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
 {
@@ -50,52 +54,70 @@ int btrfs__limit(const char *path, int64_t bytes, struct error *err)
         if (!status && set_qgroup_limit(fd, id, bytes) < 0)
             status = error_errno(err, errno, "Failed to set the volume's quota");
     }
+    if (status == STATUS_OK) {
+        (void)set_qgroup_limit(fd, SHARED_GROUP | id, bytes); /* most volumes have none */
+    }
     close(fd);
     return status;
 }
 
-/* Reads the number at `offset` in the volume's item of the quota tree, or returns -1. */
-static int64_t read_quota_item(const char *path, uint32_t type, size_t offset)
+/* Reads the number at `offset` in a group's item of the quota tree, or returns -1. */
+static int64_t read_group_item(int fd, uint64_t group, uint32_t type, size_t offset)
 {
-    struct btrfs_ioctl_search_args args = {0};
-    uint64_t id;
-    int64_t bytes = -1;
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
+    struct btrfs_ioctl_search_args args = {.key = {.tree_id = BTRFS_QUOTA_TREE_OBJECTID,
+                                                   .min_type = type,
+                                                   .max_type = type,
+                                                   .min_offset = group,
+                                                   .max_offset = group,
+                                                   .max_transid = UINT64_MAX,
+                                                   .nr_items = 1}};
+    struct btrfs_ioctl_search_header header;
+    uint64_t item = 0;
+    if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) != 0 || args.key.nr_items != 1) {
         return -1;
-    if (btrfs_util_subvolume_id_fd(fd, &id) == BTRFS_UTIL_OK) {
-        args.key = (struct btrfs_ioctl_search_key){
-            .tree_id = BTRFS_QUOTA_TREE_OBJECTID,
-            .min_type = type,
-            .max_type = type,
-            .min_offset = id,
-            .max_offset = id,
-            .max_transid = UINT64_MAX,
-            .nr_items = 1,
-        };
-        struct btrfs_ioctl_search_header header;
-        uint64_t item;
-        if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) == 0 && args.key.nr_items == 1) {
-            memcpy(&header, args.buf, sizeof(header));
-            if (header.type == type && header.offset == id && header.len >= offset + sizeof(item)) {
-                memcpy(&item, args.buf + sizeof(header) + offset, sizeof(item));
-                bytes = (int64_t)le64toh(item);
-            }
-        }
     }
-    close(fd);
-    return bytes;
+    memcpy(&header, args.buf, sizeof header);
+    if (header.type != type || header.offset != group || header.len < offset + sizeof item) {
+        return -1;
+    }
+    memcpy(&item, args.buf + sizeof header + offset, sizeof item);
+    return (int64_t)le64toh(item);
+}
+
+static int64_t group_used(int fd, uint64_t group)
+{
+    return read_group_item(fd, group, BTRFS_QGROUP_INFO_KEY, offsetof(struct btrfs_qgroup_info_item, rfer));
+}
+
+/* Returns -1 after a failure. */
+static int open_subvolume(const char *path, uint64_t *id)
+{
+    const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0 && btrfs_util_subvolume_id_fd(fd, id) != BTRFS_UTIL_OK) {
+        close(fd);
+        return -1;
+    }
+    return fd;
 }
 
 /* The figure dates from the last commit of the file system, at most 30 s ago. */
 int64_t btrfs__used(const char *path)
 {
-    return read_quota_item(path, BTRFS_QGROUP_INFO_KEY, offsetof(struct btrfs_qgroup_info_item, rfer));
+    uint64_t id = 0;
+    AUTO(close_descriptor) const int fd = open_subvolume(path, &id);
+    if (fd < 0) {
+        return -1;
+    }
+    const int64_t own = group_used(fd, id), shared = group_used(fd, SHARED_GROUP | id);
+    return shared > own ? shared : own;
 }
 
 int64_t btrfs__quota(const char *path)
 {
-    return read_quota_item(path, BTRFS_QGROUP_LIMIT_KEY, offsetof(struct btrfs_qgroup_limit_item, max_rfer));
+    uint64_t id = 0;
+    AUTO(close_descriptor) const int fd = open_subvolume(path, &id);
+    return fd < 0 ? -1
+                  : read_group_item(fd, id, BTRFS_QGROUP_LIMIT_KEY, offsetof(struct btrfs_qgroup_limit_item, max_rfer));
 }
 
 /* ---- inconsistent quotas ----
@@ -154,6 +176,81 @@ void btrfs__repair_quotas(const char *folder, bool only_with_limits)
     }
     free(uuid);
     close(fd);
+}
+
+/* ---- nested subvolumes ----
+ * Each has a quota group of its own, so the volume's limit does not apply to it. */
+
+/* Calls `visit` for the subvolume `top` and those in it, until one returns false. Returns whether all have succeeded. */
+static bool visit_subvolumes(int fd, uint64_t top, bool (*visit)(int fd, uint64_t id, void *ud), void *ud)
+{
+    struct btrfs_util_subvolume_iterator *list = NULL;
+    if (btrfs_util_create_subvolume_iterator_fd(fd, top, 0, &list) != BTRFS_UTIL_OK) {
+        return false;
+    }
+    enum btrfs_util_error code = BTRFS_UTIL_OK;
+    for (uint64_t id = top; code == BTRFS_UTIL_OK && visit(fd, id, ud);) {
+        code = btrfs_util_subvolume_iterator_next(list, NULL, &id);
+    }
+    const int why = errno;
+    btrfs_util_destroy_subvolume_iterator(list);
+    errno = why;
+    return code == BTRFS_UTIL_ERROR_STOP_ITERATION;
+}
+
+static bool add_used(int fd, uint64_t id, void *ud)
+{
+    const int64_t used = group_used(fd, id);
+    *(int64_t *)ud += used;
+    return used >= 0;
+}
+
+int64_t btrfs__used_nested(const char *path)
+{
+    uint64_t id = 0;
+    int64_t bytes = 0;
+    AUTO(close_descriptor) const int fd = open_subvolume(path, &id);
+    if (fd < 0 || syncfs(fd) < 0) {
+        return -1;
+    }
+    AUTO(free_memory) char *uuid = file_system_uuid(fd);
+    const bool is_counted = uuid != NULL && !any_attribute_set(uuid, "inconsistent");
+    return is_counted && visit_subvolumes(fd, id, add_used, &bytes) ? bytes : -1;
+}
+
+struct joining {
+    uint64_t group;
+    bool needs_rescan;
+};
+
+static bool join_group(int fd, uint64_t id, void *ud)
+{
+    struct joining *in = ud;
+    struct btrfs_ioctl_qgroup_assign_args args = {.assign = 1, .src = id, .dst = in->group};
+    const int result = ioctl(fd, BTRFS_IOC_QGROUP_ASSIGN, &args);
+    in->needs_rescan = in->needs_rescan || result > 0;
+    return result >= 0 || errno == EEXIST;
+}
+
+int btrfs__confine(const char *path, struct error *err)
+{
+    const int64_t limit = btrfs__has_inner(path) ? btrfs__quota(path) : 0;
+    uint64_t id = 0;
+    if (limit <= 0) {
+        return STATUS_OK;
+    }
+    AUTO(close_descriptor) const int fd = open_subvolume(path, &id);
+    struct joining in = {.group = SHARED_GROUP | id};
+    struct btrfs_ioctl_qgroup_create_args group = {.create = 1, .qgroupid = in.group};
+    if (fd < 0 || (ioctl(fd, BTRFS_IOC_QGROUP_CREATE, &group) < 0 && errno != EEXIST) ||
+        !visit_subvolumes(fd, id, join_group, &in) || set_qgroup_limit(fd, in.group, limit) < 0) {
+        return error_errno(err, errno, "Failed to limit the subvolumes in the volume");
+    }
+    if (in.needs_rescan) { /* they share data with a snapshot */
+        btrfs__repair_quotas(path, false);
+        (void)ioctl(fd, BTRFS_IOC_QUOTA_RESCAN_WAIT); /* the watch repeats a rescan that fails */
+    }
+    return STATUS_OK;
 }
 
 static atomic_bool repairing;

@@ -134,6 +134,10 @@ struct storage_driver {
     /* Optional. Continues to add up the sizes of the volume's files for about a millisecond, without opening them. The
      * result may be 30 s old. Returns false after a failure. */
     bool (*volume_count)(const char *path, struct volume_count *count);
+    /* Optional, for a driver with nested volumes. The first returns what the volume holds now, with those, or -1. The
+     * second makes the nested volumes that exist share the volume's limit. */
+    int64_t (*volume_used_nested)(const char *path);
+    int (*volume_confine)(const char *path, struct error *err);
     /* The quota in bytes, or at most 0 without one. NULL if each volume has its own file system. */
     int64_t (*volume_limit)(const char *path);
     /* Optional. The same if the size of that file system is only a quota; 0 for another driver's volume. */

@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/core/base/quota.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/admission/nics.h"
@@ -13,6 +14,7 @@
 #include "server/services/instances/run/due_start.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/transfer/arrival.h"
 #include <string.h>
 
 enum {
@@ -165,6 +167,7 @@ static int begin_transfer(struct run *run, struct transfer *transfer, const stru
     snprintf(transfer->id, sizeof transfer->id, "%s", volume);
     transfer->member = run->recovery.member;
     transfer->owner = owner;
+    transfer->arrives = true;
     if (fetch(&run->recovery, backup, subject, &fetched, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -316,6 +319,14 @@ static int write_objects(struct sql *sql, void *ud, struct buf *result, struct e
         emit_events(sql, recovery, err) != STATUS_OK) {
         return (int)err->code;
     }
+    for (size_t i = 0; i < recovery->volume_count; i++) {
+        if (arrival_store(sql, &recovery->volumes[i].transfer, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (recovery->root != NULL && arrival_store(sql, &recovery->root->transfer, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     codec_to_json(&recovery__show(recovery)->base, &plan);
     const int status = sql_exec(sql, err,
                                 "UPDATE operations SET metadata = json_set(metadata, '$.plan', json(?2), '$." STORED_KEY
@@ -349,7 +360,8 @@ static int store_with_volumes_locked(struct run *run, struct error *err)
     if (hold_replaced(recovery, &job, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return write_step(run, write_objects, recovery, err);
+    return write_step(run, quota_write, &(struct quota_write){recovery->project, "restore", write_objects, recovery},
+                      err);
 }
 
 static int write_restarts(struct sql *sql, void *ud, struct buf *result, struct error *err)

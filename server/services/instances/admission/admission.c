@@ -400,7 +400,8 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
         restricted_check_volatile(&check.subject, &check.own->config, &requested, err) != STATUS_OK) {
         return restrictions_hint(&check.rules, next->project, err);
     }
-    const struct quota_claim claim = {.name = next->name,
+    const struct quota_claim claim = {.id = admission->now != NULL ? admission->now->id : 0,
+                                      .name = next->name,
                                       .type = next->type,
                                       .before = check.enters_project ? NULL : check.expanded,
                                       .after = &next->expanded,
@@ -491,7 +492,8 @@ static int check_user_quotas(struct sql *sql, const struct profile_admission *pr
         size_t claim_count = 0;
         for (size_t i = first; i < count; i++) {
             const int64_t project = before[i].project_id;
-            const struct quota_claim claim = {.name = before[i].name,
+            const struct quota_claim claim = {.id = before[i].id,
+                                              .name = before[i].name,
                                               .type = before[i].type,
                                               .before = &before[i].expanded,
                                               .after = &after[i].expanded};

@@ -5,6 +5,7 @@
 #include "copy_volumes.h"
 #include "create.h"
 #include "server/core/base/project.h"
+#include "server/core/base/quota.h"
 #include "server/model/machines/machine_hardware.h"
 #include "server/services/instances/apply/disk_size.h"
 #include "server/services/instances/move/root_transfer.h"
@@ -288,25 +289,41 @@ static int resolve_copy(struct sql *sql, struct creation *creation, struct error
     return STATUS_OK;
 }
 
-static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t id, const char *operation,
-                            struct error *err)
+struct snapshot_copies {
+    const struct copy_source *from;
+    int64_t instance;
+    const char *operation;
+};
+
+/* Snapshots that are measured count from now on, so a copy that cannot fit is refused before it takes any space. */
+static int write_snapshot_rows(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
-    const struct copy_source *from = &creation->original;
-    if (copy_source_keep(sql, operation, JOB_COPY, from, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < from->other_count; i++) {
+    const struct snapshot_copies *in = ud;
+    for (size_t i = 0; i < in->from->other_count; i++) {
         char volume[37];
         uuid_new(volume);
         if (sql_exec(sql, err,
                      "INSERT INTO instances_snapshots (instance_id, name, volume, creation_date, expiry_date, "
-                     "operation, source_id, instance)"
-                     " SELECT ?1, name, ?2, creation_date, expiry_date, ?3, id, instance FROM instances_snapshots "
-                     "WHERE id = ?4",
-                     "issi", id, volume, operation, from->others[i].id) != STATUS_OK ||
-            references_copy(sql, from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
+                     "operation, source_id, instance, bytes)"
+                     " SELECT ?1, name, ?2, creation_date, expiry_date, ?3, id, instance, bytes"
+                     " FROM instances_snapshots WHERE id = ?4",
+                     "issi", in->instance, volume, in->operation, in->from->others[i].id) != STATUS_OK ||
+            references_copy(sql, in->from->others[i].id, sql_last_id(sql), err) != STATUS_OK) {
             return (int)err->code;
         }
+    }
+    return STATUS_OK;
+}
+
+static int insert_snapshots(struct sql *sql, struct creation *creation, int64_t id, const char *operation,
+                            struct error *err)
+{
+    const struct copy_source *from = &creation->original;
+    struct snapshot_copies copies = {from, id, operation};
+    struct quota_write write = {creation->project, "instance creation", write_snapshot_rows, &copies};
+    if (copy_source_keep(sql, operation, JOB_COPY, from, err) != STATUS_OK ||
+        quota_write(sql, &write, NULL, err) != STATUS_OK) {
+        return (int)err->code;
     }
     if ((from->instance->project_id != creation->project_id && references_enter_project(sql, id, err) != STATUS_OK) ||
         copy_volumes_insert(sql, creation, id, operation, err) != STATUS_OK) {

@@ -3,6 +3,7 @@
 #include "create.h"
 #include "server/cluster/cluster.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/quota.h"
 #include "server/core/operations/interrupt.h"
 #include "server/core/operations/warn.h"
 #include "server/model/instances/oci_rules.h"
@@ -11,6 +12,7 @@
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/root_transfer.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/transfer/arrival.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
@@ -147,6 +149,7 @@ static int write_created(struct sql *sql, void *ud, struct buf *result, struct e
     }
     if (store_volumes(sql, in, err) != STATUS_OK ||
         root_transfer_store(sql, &in->transfer, instance->id, err) != STATUS_OK ||
+        arrival_store(sql, &in->transfer, err) != STATUS_OK ||
         data_origin_store(sql, DATA_OF_INSTANCE, instance->id, in->transfer.identity, err) != STATUS_OK ||
         (in->source->complete != NULL && in->source->complete(sql, &in->transfer, instance->id, err) != STATUS_OK) ||
         creation_keep_snapshots(sql, instance, err) != STATUS_OK) {
@@ -197,12 +200,14 @@ static int fill_locked(struct op *op, const Covey__V1__InstanceSource *from, con
     spec->operation = (char *)op_uuid(op);
     transfer_init(&in.transfer, op);
     root_transfer_to(&in.transfer, instance, spec);
+    in.transfer.arrives = true;
+    struct quota_write write = {instance->project, "instance creation", write_created, &in};
     struct settings generated = {0}; /* stays empty: the row has its MAC addresses */
     const bool created = instance_nics_propose(NULL, instance, &generated, op_arena(op), err) == STATUS_OK &&
                          source->fill(&in.transfer, instance, from, err) == STATUS_OK &&
                          root_transfer_discard_state(&in.transfer, instance, err) == STATUS_OK &&
                          op_end_cancellation(op, err) == STATUS_OK &&
-                         op_write(op, "created", write_created, &in, NULL, err) == STATUS_OK;
+                         op_write(op, "created", quota_write, &write, NULL, err) == STATUS_OK;
     transfer_finish(&in.transfer, created);
     if (!created) {
         if (!transfer_will_resume(err)) {

@@ -6,8 +6,10 @@
 #include "refresh.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/data_guard.h"
+#include "server/core/base/quota.h"
 #include "server/services/instances/run/halted.h"
 #include "server/services/instances/source.h"
+#include "server/services/transfer/arrival.h"
 
 #include "copy_source.h"
 #include "copy_volumes.h"
@@ -184,6 +186,7 @@ static int write_switch(struct sql *sql, void *ud, struct buf *result, struct er
     if (copy_add(sql, instance_owner(now), VOLUME_ROOT, now->member, in->spec->volume, "", err) != STATUS_OK ||
         store_volumes(sql, in, err) != STATUS_OK ||
         root_transfer_store(sql, &in->transfer, now->id, err) != STATUS_OK ||
+        arrival_store(sql, &in->transfer, err) != STATUS_OK ||
         content_change_mark_instance(sql, now->id, err) != STATUS_OK ||
         saved_state_forget(sql, now, err) != STATUS_OK ||
         (in->disk_bytes > 0 && disk_size_follow(sql, now->id, in->disk_bytes, true, in->arena, err) != STATUS_OK)) {
@@ -224,6 +227,7 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
         }
         transfer_skip_present(transfer, present, in->present_count, in->request->source->refresh_exclude_older);
     }
+    transfer->arrives = true;
     if (transfer_write(transfer, "refresh", write_begin, in, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -247,7 +251,8 @@ static int transfer_and_switch(struct refresh *in, struct error *err)
     if (in->request->source->override_snapshot_profiles) {
         override_profiles(in);
     }
-    return transfer_write(transfer, "refresh-over", write_switch, in, err);
+    struct quota_write write = {in->now->project, "instance refresh", write_switch, in};
+    return transfer_write(transfer, "refresh-over", quota_write, &write, err);
 }
 
 /* LXD and Incus do not offer the UUID of the source, but their clients send it with its configuration. */

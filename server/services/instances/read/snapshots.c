@@ -45,7 +45,7 @@ static void read_snapshot(struct sql_stmt *s, struct arena *arena, void *out)
 const struct snapshot_table instance_snapshot_table = {
     .name = "instances_snapshots",
     .object_column = "instance_id",
-    .objects = "SELECT i.id, i.node_id, i.storage_pool_id, i.name,"
+    .objects = "SELECT i.id, i.node_id, i.storage_pool_id, i.project_id, i.name,"
                " (SELECT name FROM projects WHERE id = i.project_id) AS project,"
                " coalesce((SELECT value FROM instances_config WHERE instance_id = i.id AND key = 'volatile.uuid'), '')"
                " AS uuid FROM instances i",
@@ -210,6 +210,7 @@ Covey__Internal__V1__VolumeSpec *snapshot_volume(const char *volume, const Covey
     out->id = (char *)volume;
     out->machine = instance_type_is_machine(spec->type);
     out->may_be_empty = spec->may_be_empty;
+    out->quota = spec->quota;
     return out;
 }
 
