@@ -14,11 +14,25 @@ import { viewsServer } from "../data/roles";
 import { selectedProject } from "../data/session";
 import type { CreateProjectRequest, Project, ProjectState, UpdateProjectRequest } from "../data/types";
 
+const DISK_PARTS: Record<string, string> = {
+  "disk-sizes": "disks and volumes",
+  "disk-states": "saved state",
+  "disk-snapshots": "snapshots",
+  "disk-replicas": "replicas",
+  "disk-lost": "lost copies",
+  "disk-backups": "backups",
+  "disk-images": "images",
+};
+
 function Limits({ project }: { project: string }): JSX.Element {
   const { value, error } = useResource<ProjectState>(
     apiUrl(segments`/projects/${project}/state`),
-    /^(project|instance|storage-volume)-(created|updated|deleted)/,
+    /^(project|image|instance|storage-volume)-(snapshot-|backup-)?(created|updated|deleted)/,
   );
+  const parts = Object.entries(DISK_PARTS).flatMap(([key, label]) => {
+    const bytes = value?.resources[key]?.Usage ?? 0;
+    return bytes > 0 ? [`${label} ${formatBytes(bytes)}`] : [];
+  });
   return (
     <>
       {error}
@@ -30,6 +44,7 @@ function Limits({ project }: { project: string }): JSX.Element {
             <Meter key={name} used={Usage} total={Limit} label={`${name}: ${format(Usage)} of ${format(Limit)}`} />
           );
         })}
+      {parts.length > 0 && <div class="muted">Disk space: {parts.join(", ")}</div>}
     </>
   );
 }
