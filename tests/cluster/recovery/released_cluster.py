@@ -2,6 +2,7 @@
 import os
 import pathlib
 import subprocess
+import time
 
 import boot_media
 import harness
@@ -27,11 +28,14 @@ class StoredCluster(Cluster):
     def __init__(self):
         super().__init__(0, formed=False)
         unpack("members.tar.xz", harness.CURRENT.dir)
+        now = time.time_ns()  # an upgrade without a reboot; otherwise the replica would stay as a -lost copy
+        dates = "".join(f"UPDATE {table} SET taken_date = {now} WHERE taken_date < {now};\n"
+                        for table in ("instances_replicas", "instances_replicas_parts"))
         for _ in range(3):
             member = self.add(start=False)
             pathlib.Path(member.dir, "database", "patch.global.sql").write_text(  # the state had another path
                 f"UPDATE storage_pools_config SET value = '{member.test.dir}/' || node_id || '/storage-pools/default' "
-                "WHERE key = 'source';\n")
+                f"WHERE key = 'source';\n{dates}")
             member.start(wait=False)
         for member in self:
             member.wait_ready()
