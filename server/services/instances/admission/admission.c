@@ -22,6 +22,7 @@
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/namesakes.h"
+#include "server/services/volumes/shared_disks.h"
 #include "without_quorum.h"
 #include <string.h>
 
@@ -229,6 +230,11 @@ static int check_references(struct sql *sql, const struct check *check, struct e
     if (device_set_implemented(&changed, err) != STATUS_OK || check_networks(sql, check, &changed, err) != STATUS_OK ||
         check_ports_after_move(sql, check, err) != STATUS_OK || check_ports_of_projects(sql, check, err) != STATUS_OK ||
         proxy_ports_check_devices(sql, next->member, &check->accepted->devices, all, check->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (admission->tenant &&
+        shared_disks_check(sql, next->project, check->enters_project ? &no_settings.devices : &check->own->devices,
+                           &next->own.devices, check->arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     const struct device_set disks = arrives ? *all : disks_changed(&check->expanded->devices, all, check->arena);
@@ -573,7 +579,9 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
         restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK) {
         return restrictions_hint(&rules, profile->project, err);
     }
-    if (check_profile_users(sql, profile, arena, err) != STATUS_OK) {
+    if ((profile->caller->restricted &&
+         shared_disks_check(sql, profile->project, &now->devices, &next->devices, arena, err) != STATUS_OK) ||
+        check_profile_users(sql, profile, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     admission_audit_note(sql, NULL, arena);
