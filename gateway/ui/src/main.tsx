@@ -6,6 +6,7 @@ import { Empty, Notice, Page } from "./components/basics";
 import { DialogHost, ask } from "./components/dialog";
 import { Action, Toasts } from "./components/feedback";
 import { Guard } from "./components/guard";
+import { SharedObjects } from "./components/shared_objects";
 import { Writable } from "./components/writable";
 import { apiUrl } from "./data/api";
 import { followEvents } from "./data/events";
@@ -109,8 +110,26 @@ const SECTIONS: Section[] = [
     allowed: isAdministrator,
     screen: () => <AuditScreen />,
   },
-  { title: "Images", icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5", writable: operates, screen: () => <ImagesScreen /> },
-  { title: "Profiles", icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5", writable: operates, screen: () => <ProfilesScreen /> },
+  {
+    title: "Images",
+    icon: "M12 4l9 5-9 5-9-5zM3 14l9 5 9-5",
+    writable: operates,
+    screen: () => (
+      <SharedObjects kind="images">
+        <ImagesScreen />
+      </SharedObjects>
+    ),
+  },
+  {
+    title: "Profiles",
+    icon: "M6 3h9l4 4v14H6zM10 12h5M10 16h5",
+    writable: operates,
+    screen: () => (
+      <SharedObjects kind="profiles">
+        <ProfilesScreen />
+      </SharedObjects>
+    ),
+  },
   {
     title: "Storage",
     icon: "M5 6c0-4 14-4 14 0s-14 4-14 0v12c0 4 14 4 14 0V6M5 12c0 4 14 4 14 0",

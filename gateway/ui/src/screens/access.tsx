@@ -1,43 +1,82 @@
 /** Trusted certificates and browser logins. */
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 
-import { Card, Page, ResourceTable, Status, Tags } from "../components/basics";
+import { Card, Notice, Page, ResourceTable, Status, Tags } from "../components/basics";
 import { NAME_FIELD } from "../components/collection";
-import { AskButton, DeleteButton, showToken } from "../components/dialog";
+import { AskButton, DeleteButton, Dialog, DialogButton, Field, showToken } from "../components/dialog";
 import { EditButton } from "../components/editor";
 import { Writable } from "../components/writable";
-import { apiUrl, change, post, segments } from "../data/api";
-import { command, encodeToken, formatTime, shortName } from "../data/format";
+import { apiUrl, change, segments } from "../data/api";
+import { command, formatTime, shortName } from "../data/format";
+import { isTrue } from "../data/keys";
+import { createTrustToken, splitList } from "../data/projects";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { isAdministrator } from "../data/session";
 import type {
   Certificate,
   Config,
-  CreateCertificateRequest,
   Login,
   Operation,
+  Project,
   UpdateCertificateRequest,
   UpdateServerRequest,
 } from "../data/types";
 
-async function createToken({ name, projects: text }: Record<"name" | "projects", string>): Promise<void> {
-  const projects = text
-    .split(",")
-    .map((project) => project.trim())
-    .filter(Boolean);
-  const operation = await post<Operation, CreateCertificateRequest>(apiUrl("/certificates"), {
-    type: "client",
-    token: true,
-    name,
-    projects,
-    restricted: projects.length > 0,
+const KINDS: [string, string][] = [
+  ["operator", "Operator of projects"],
+  ["groups", "Only the roles of its groups, such as read-only"],
+  ["admin", "Administrator"],
+];
+
+function ClientDialog(): JSX.Element {
+  const [form, setForm] = useState({ name: "", kind: "operator", projects: "" });
+  const bind = (field: keyof typeof form) => ({
+    value: form[field],
+    onChange: (value: string) => setForm({ ...form, [field]: value }),
   });
-  showToken(
-    `Trust token for ${name}`,
-    "On the client, run “covey remote add NAME TOKEN”. The token works once.",
-    encodeToken("client_name", name, operation.metadata),
+  const { name, kind } = form;
+  const projects = kind === "operator" ? splitList(form.projects) : [];
+  const all = useResource<Project[]>(apiUrl("/projects", { recursion: 1 }), /^project-/).value ?? [];
+  const open = all.filter(
+    ({ name: project, config }) => projects.includes(project) && config.restricted && !isTrue(config.restricted),
   );
+  const submit = async (): Promise<void> => {
+    if (kind === "operator" && projects.length === 0) {
+      throw new Error("Name at least one project");
+    }
+    const then = kind === "groups" ? " Then add its identity to a group, under Roles." : "";
+    showToken(
+      `Trust token for ${name}`,
+      `On the client, run “covey remote add NAME TOKEN”. The token works once.${then}`,
+      await createTrustToken(name, kind === "admin" ? undefined : projects),
+    );
+  };
+  return (
+    <Dialog title="Create a trust token" button="Create token" unsaved={name !== ""} submit={submit}>
+      <Field {...NAME_FIELD} {...bind("name")} />
+      <Field label="Access" choices={KINDS} {...bind("kind")} />
+      {kind === "operator" && (
+        <Field label="Projects" hint="Comma-separated." names={["project"]} {...bind("projects")} />
+      )}
+      {kind === "admin" && (
+        <Notice tone="warn">An administrator can do everything, and equals root on the hosts.</Notice>
+      )}
+      {open.map((one) => (
+        <Notice key={one.name} tone="warn">
+          The project {one.name} has restricted=false, so this client can become root on the hosts.
+        </Notice>
+      ))}
+    </Dialog>
+  );
+}
+
+function grantOf({ restricted, projects }: { restricted?: boolean; projects?: string[] }): JSX.Element | string {
+  if (!restricted) {
+    return "all projects";
+  }
+  return projects?.length ? <Tags names={projects} /> : "only the roles of its groups";
 }
 
 function Certificates(): JSX.Element {
@@ -47,21 +86,9 @@ function Certificates(): JSX.Element {
     <Card
       title="Trusted certificates"
       actions={
-        <AskButton
-          label="Add client"
-          title="Create a trust token"
-          button="Create token"
-          primary
-          submit={createToken}
-          fields={{
-            name: NAME_FIELD,
-            projects: {
-              label: "Projects",
-              hint: "Comma-separated. Empty gives full administrator access.",
-              names: ["project"],
-            },
-          }}
-        />
+        <DialogButton label="Add client" primary>
+          <ClientDialog />
+        </DialogButton>
       }
     >
       <ResourceTable
@@ -78,7 +105,7 @@ function Certificates(): JSX.Element {
             ),
           ],
           ["Type", (one) => one.type],
-          ["Access", (one) => (one.restricted ? <Tags names={one.projects} /> : "all projects")],
+          ["Access", grantOf],
         ]}
         actions={({ name, type, fingerprint }) =>
           type !== "server" && (
@@ -101,7 +128,8 @@ function Certificates(): JSX.Element {
 
 /** A trust token has its request, and a join token the member's name. Other tokens serve downloads. */
 function Tokens(): JSX.Element {
-  type Token = Operation & { metadata: { request?: { name: string }; serverName?: string; expiresAt?: string } | null };
+  type Request = { name: string; restricted?: boolean; projects?: string[] };
+  type Token = Operation & { metadata: { request?: Request; serverName?: string; expiresAt?: string } | null };
   const url = apiUrl("/operations", { recursion: 1 });
   const { value, error } = useResource<{ running?: Token[] }>(url, /^(certificate|cluster)-/);
   const nameOf = ({ metadata }: Token): string | undefined => metadata?.request?.name ?? metadata?.serverName;
@@ -114,6 +142,7 @@ function Tokens(): JSX.Element {
         columns={[
           ["Name", nameOf],
           ["For", (token) => (token.metadata?.serverName ? "a member" : "a client")],
+          ["Access", (token) => token.metadata?.request && grantOf(token.metadata.request)],
           ["Created", (token) => formatTime(token.created_at)],
           ["Expires", (token) => formatTime(token.metadata?.expiresAt)],
         ]}

@@ -1,18 +1,20 @@
 /** Projects, and how much of their limits they use. */
 import type { JSX } from "preact";
 
-import { Card, Page, ResourceTable } from "../components/basics";
+import { Card, Page, ResourceTable, Tags } from "../components/basics";
 import { Meter } from "../components/charts";
-import { CreateButton, USED_BY, nameColumn } from "../components/collection";
-import { DeleteButton } from "../components/dialog";
+import { NAME_FIELD, USED_BY, nameColumn } from "../components/collection";
+import { AskButton, DeleteButton } from "../components/dialog";
 import { EditButton } from "../components/editor";
-import { apiUrl, segments } from "../data/api";
+import { apiUrl, change, segments } from "../data/api";
 import { formatBytes } from "../data/format";
 import { isTrue } from "../data/keys";
+import { ADDRESSES_KEY, splitList } from "../data/projects";
 import { useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
-import { selectedProject } from "../data/session";
+import { isAdministrator, selectedProject } from "../data/session";
 import type { CreateProjectRequest, Project, ProjectState, UpdateProjectRequest } from "../data/types";
+import { InviteButton, SetUpButton } from "./project_setup";
 
 const DISK_PARTS: Record<string, string> = {
   "disk-sizes": "disks and volumes",
@@ -49,12 +51,28 @@ function Limits({ project }: { project: string }): JSX.Element {
   );
 }
 
+function Actions(): JSX.Element {
+  return (
+    <>
+      <AskButton
+        label="Create project"
+        title="Create project"
+        button="Create"
+        text="The project is empty, without images, a root disk or a network. “Set up project” makes one that is ready."
+        fields={{ name: NAME_FIELD, description: { label: "Description" } }}
+        submit={(body) => change<CreateProjectRequest>("POST", apiUrl("/projects"), body)}
+      />
+      <SetUpButton />
+    </>
+  );
+}
+
 export function ProjectsScreen(): JSX.Element {
   const projects = useResource<Project[]>(apiUrl("/projects", { recursion: 1 }), /^project-/);
   const urlOf = (name: string): string => apiUrl(segments`/projects/${name}`);
   const hasLimits = ({ config }: Project): boolean => Object.keys(config).some((key) => key.startsWith("limits."));
   return (
-    <Page title="Projects" actions={<CreateButton<CreateProjectRequest> kind="project" url={apiUrl("/projects")} />}>
+    <Page title="Projects" actions={isAdministrator() && <Actions />}>
       <Card title="Projects">
         <ResourceTable
           from={projects}
@@ -63,11 +81,13 @@ export function ProjectsScreen(): JSX.Element {
             nameColumn(),
             ["Restricted", (project) => (isTrue(project.config.restricted) ? "yes" : "no")],
             ["Limits", (project) => (hasLimits(project) ? <Limits project={project.name} /> : "none")],
+            ["Addresses", (project) => <Tags names={splitList(project.config[ADDRESSES_KEY])} />],
             USED_BY,
           ]}
-          actions={({ name }) =>
+          actions={({ name, config }) =>
             viewsServer() && (
               <>
+                {isTrue(config.restricted) && <InviteButton project={name} />}
                 <EditButton<UpdateProjectRequest>
                   what={`project ${name}`}
                   url={urlOf(name)}

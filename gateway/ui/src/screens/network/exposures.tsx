@@ -9,8 +9,11 @@ import { apiUrl, change, segments } from "../../data/api";
 import { type Endpoint, endpointOf, useExposures, usePorts } from "../../data/exposures";
 import { shellWord } from "../../data/format";
 import { instances } from "../../data/instances";
+import { isTrue } from "../../data/keys";
+import { ADDRESSES_KEY, splitList, useProjectConfig } from "../../data/projects";
 import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
+import { isAdministrator } from "../../data/session";
 import { useStore } from "../../data/store";
 import type {
   ExposeInstancesRequest,
@@ -78,7 +81,11 @@ function ExposeDialog({ project, network, names }: Scope & { names: string[] }):
     value: form[field],
     onChange: (value: string) => setForm({ ...form, [field]: value.trim() }),
   });
-  const { address, port, target, protocol } = form;
+  const { port, target, protocol } = form;
+  const config = useProjectConfig(project);
+  const assigned = splitList(config?.[ADDRESSES_KEY]);
+  const needsAssigned = config !== undefined && !isAdministrator() && !isTrue(config["features.networks"]);
+  const address = form.address || (needsAssigned ? (assigned[0] ?? "") : "");
   const mapping = `${port}${target && `:${target}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
   const words = [...chosen, "--address", address, "--port", mapping, ...(network ? ["--network", network] : [])];
   const submit = async (): Promise<void> => {
@@ -95,19 +102,29 @@ function ExposeDialog({ project, network, names }: Scope & { names: string[] }):
     <Dialog
       title="Expose a port"
       button="Expose"
-      incomplete={chosen.length === 0}
-      unsaved={address !== "" || port !== ""}
+      incomplete={chosen.length === 0 || (needsAssigned && !address)}
+      unsaved={form.address !== "" || port !== ""}
       command={address && port && `covey expose ${[...words, "--project", project].map(shellWord).join(" ")}`}
       submit={submit}
     >
       <InstancePicker {...{ project, network, chosen }} onChange={setChosen} />
-      <Field
-        label="External address"
-        hint="A free address of the hosts' LAN, which then fails over. On OVN, an address in the uplink's routes."
-        required
-        names={["address", "listen_address"]}
-        {...bind("address")}
-      />
+      {needsAssigned && !address ? (
+        <Notice tone="warn">The project has no address. Ask an administrator to add one to its {ADDRESSES_KEY}.</Notice>
+      ) : (
+        <Field
+          label="External address"
+          required
+          names={["address", "listen_address"]}
+          {...(needsAssigned
+            ? { choices: assigned }
+            : {
+                suggestions: assigned,
+                hint: "A free address of the hosts' LAN, which then fails over. On OVN, one in the uplink's routes.",
+              })}
+          {...bind("address")}
+          value={address}
+        />
+      )}
       <div class="pair">
         <Field label="External port" required digits names={["external port", "listen_port"]} {...bind("port")} />
         <Field
