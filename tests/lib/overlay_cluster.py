@@ -164,6 +164,16 @@ class OverlayCluster(HostCluster):
         return place
 
 
+def kernel_has_esp(member):
+    key = "0x" + "00" * 20
+    try:
+        member.shell("sh", "-ec", "ip xfrm state add src 127.0.0.1 dst 127.0.0.1 proto esp spi 256 aead "
+                     f"'rfc4106(gcm(aes))' {key} 128; ip xfrm state flush")
+    except subprocess.CalledProcessError:
+        return False
+    return True
+
+
 def tunnel(member):
     links = json.loads(member.shell("ip", "-j", "-d", "link", "show", "type", "vxlan"))
     return next(types.SimpleNamespace(name=one["ifname"], mtu=one["mtu"], **one["linkinfo"]["info_data"])

@@ -163,6 +163,8 @@ static const char *receive_result(struct formation *run, struct guest *guest, in
         SESSION_RECEIVE(guest->session, result, end_ms - time_mono_ms(), &why);
     if (result)
         form_firewall_warn(guest->facts->name, result->warning);
+    if (result && *result->esp_fault)
+        plan_add_esp_fault(&run->plan, guest->facts->name, result->esp_fault, &run->form->arena);
     return !result ? arena_strdup(&run->form->arena, why.text) : *result->error ? result->error : NULL;
 }
 
@@ -180,6 +182,7 @@ static void probe_paths(struct formation *run)
         if (problem)
             plan_add_problem(plan, run->lobby.guests[i].facts->name, "%s", problem);
     }
+    plan_choose_encryption(plan);
 }
 
 static int check_hosts(struct formation *run, struct error *err)

@@ -244,11 +244,13 @@ static void answer_probe(struct joiner *joiner, const FormProbe *request)
     Covey__Internal__V1__FormationResult result = COVEY__INTERNAL__V1__FORMATION_RESULT__INIT;
     struct form *form = joiner->form;
     struct error why = ERROR_INIT;
-    const bool failed = probe_joining_host(form, request, &why) != STATUS_OK;
+    const char *esp_fault;
+    const bool failed = probe_joining_host(form, request, &esp_fault, &why) != STATUS_OK;
     const struct firewall_report report = form_firewall_inspect_joining_host(form, request);
     result.error =
         arena_printf(&form->arena, "%s%s%s", failed ? why.text : "", failed && *report.ports ? ". " : "", report.ports);
     result.warning = (char *)report.bridge;
+    result.esp_fault = (char *)esp_fault;
     form_firewall_warn(form->name, report.bridge);
     session_send(joiner->session, &result.base);
 }

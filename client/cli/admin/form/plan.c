@@ -12,7 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { MTU_DEFAULT = 1500, MTU_MAX = 65535, VXLAN_OVERHEAD_IPV4 = 50, VXLAN_OVERHEAD_IPV6 = 70, ESP_OVERHEAD = 50 };
+enum { MTU_DEFAULT = 1500, MTU_MAX = 65535, IPV6_MTU_MIN = 1280 };
+enum { VXLAN_OVERHEAD_IPV4 = 50, VXLAN_OVERHEAD_IPV6 = 70, ESP_OVERHEAD = 50 };
 
 void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
 {
@@ -236,6 +237,25 @@ unsigned plan_mtu(const struct plan *plan)
     return smallest == 0 ? MTU_DEFAULT : smallest < MTU_MAX ? smallest : MTU_MAX;
 }
 
+void plan_add_esp_fault(struct plan *plan, const char *host, const char *fault, struct arena *arena)
+{
+    if (plan->encrypted)
+        plan_add_problem(plan, host, "%s", fault);
+    else if (!plan->esp_fault)
+        plan->esp_fault = arena_printf(arena, "%s: %s", host, fault);
+}
+
+void plan_choose_encryption(struct plan *plan)
+{
+    if (!plan->may_encrypt || plan->esp_fault)
+        return;
+    if (plan->fixed_mtu > 0)
+        plan->esp_fault = "the preseed's bridge.mtu may leave no space for it";
+    else if (plan_mtu(plan) < IPV6_MTU_MIN + tunnel_overhead(plan) + ESP_OVERHEAD)
+        plan->esp_fault = "the hosts' MTU leaves no space for it";
+    plan->encrypted = !plan->esp_fault;
+}
+
 /* ---- descriptions ---- */
 
 /* Returns one of the pool's keys for the host, or "". */
@@ -301,6 +321,17 @@ static void describe_hosts(const struct plan *plan, struct buf *out)
     table_free(&table);
 }
 
+static void describe_encryption(const struct plan *plan, struct buf *out)
+{
+    buf_printf(out, "Encryption:      %s\n", plan->encrypted ? "IPsec between the hosts" : "none");
+    if (plan->may_encrypt && !plan->encrypted)
+        buf_printf(out,
+                   "  The overlay cannot be encrypted: %s.\n"
+                   "  Any computer in the hosts' network can then read and forge the instances' traffic.\n"
+                   "  To encrypt it later, run \"covey network set %s overlay.encryption=true\".\n",
+                   plan->esp_fault, plan->network);
+}
+
 void plan_describe(const struct plan *plan, struct buf *out)
 {
     describe_hosts(plan, out);
@@ -313,6 +344,8 @@ void plan_describe(const struct plan *plan, struct buf *out)
     if (plan->network && plan->create_network)
         buf_printf(out, "Subnets:         IPv4 %s, IPv6 %s\n", describe_subnet(plan, "ipv4.address"),
                    describe_subnet(plan, "ipv6.address"));
+    if (plan->network && plan->create_network)
+        describe_encryption(plan, out);
     if (plan->create_lan)
         buf_puts(out, "LAN:             " FORM_DEFAULT_LAN " (on each host's bridge, new)\n");
     if (plan->add_root_disk || plan->add_nic)

@@ -33,8 +33,10 @@ struct plan {
     unsigned tunnel_port; /* 0 if there is no tunnel to test */
     unsigned fixed_mtu;   /* the overlay's bridge.mtu, or 0 */
     bool encrypted;
-    unsigned overlay_mtu; /* that of the cluster's existing overlay, or else fixed_mtu */
-    json_t *tunnel_ends;  /* the tunnel addresses of the first host and of the online members, by name */
+    bool may_encrypt;      /* the overlay is new, and will be encrypted if all hosts can */
+    const char *esp_fault; /* the first reason why they cannot, or NULL */
+    unsigned overlay_mtu;  /* that of the cluster's existing overlay, or else fixed_mtu */
+    json_t *tunnel_ends;   /* the tunnel addresses of the first host and of the online members, by name */
 
     json_t *ceph_change, *ceph_plan; /* of covey.v1.Ceph; the plan is NULL if Ceph gets no disk */
 
@@ -43,6 +45,10 @@ struct plan {
 
 void plan_add_problem(struct plan *plan, const char *host, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Records that a host cannot encrypt the tunnel, which is a problem if the overlay must be encrypted. */
+void plan_add_esp_fault(struct plan *plan, const char *host, const char *fault, struct arena *arena);
+/* Call after the probes. */
+void plan_choose_encryption(struct plan *plan);
 /* Chooses the driver if necessary, and adds every problem that the hosts' facts show. */
 void plan_check(struct plan *plan);
 /* Returns the name by which the daemon knows the driver. */

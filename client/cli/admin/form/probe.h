@@ -9,9 +9,10 @@ typedef Covey__Internal__V1__FormationProbe FormProbe;
 
 /* Builds the request that all hosts get. It has no addresses if there is nothing to check. */
 void probe_prepare(const struct plan *plan, struct arena *arena, FormProbe *request);
-/* A joining host's part. Fails unless a datagram of each other host arrives. */
-int probe_joining_host(struct form *form, const FormProbe *request, struct error *err);
-/* The part of the first host and of the other existing members. Adds their failures to the plan's problems. */
+/* A joining host's part. Fails unless a datagram of each other host arrives. *esp_fault is "" if the host
+ * can encrypt the tunnel, or was not asked. */
+int probe_joining_host(struct form *form, const FormProbe *request, const char **esp_fault, struct error *err);
+/* The part of the first host and of the other existing members. Adds their failures to the plan. */
 void probe_members(struct form *form, const FormProbe *request, struct plan *plan);
 
 #endif

@@ -142,12 +142,11 @@ static int list_tunnel_ends(struct form *form, struct plan *plan, struct error *
     return status;
 }
 
-/* Members accept nothing in clear on the port of an encrypted overlay, so it cannot be tested from outside. */
 static int survey_tunnel(struct form *form, const json_t *config, struct plan *plan, struct error *err)
 {
     (void)parse_bool(json_text(config, "overlay.encryption"), &plan->encrypted); /* an unset key leaves it false */
     plan->overlay_mtu = plan->fixed_mtu = read_number(config, "bridge.mtu", 0);
-    if (!plan->overlay || (plan->encrypted && !plan->create_network))
+    if (!plan->overlay)
         return STATUS_OK;
     plan->tunnel_port = read_number(config, "overlay.port", TUNNEL_PORT_DEFAULT);
     if (!plan->create_network && is_clustered(plan) && read_overlay_mtu(form, plan, err))
@@ -173,6 +172,7 @@ static int survey_network(struct form *form, const json_t *profile, struct plan 
     plan->create_network = !exists || needs_creation(network);
     plan->overlay = plan->create_network || str_eq(json_text(config, "bridge.mode"), "overlay");
     plan->network_config = exists ? NULL : config;
+    plan->may_encrypt = !exists && !json_object_get(config, "overlay.encryption");
     int status = survey_tunnel(form, config, plan, err);
     bool wants_encryption = false;
     (void)parse_bool(json_text(preseed_field(form, "network", "config"), "overlay.encryption"), &wants_encryption);
@@ -277,6 +277,8 @@ static int create_network(struct form *form, const struct plan *plan, struct err
         return STATUS_OK;
     json_t *config = json_pack("{s:s}", "bridge.mode", "overlay");
     json_object_update_missing(config, preseed_field(form, "network", "config"));
+    if (plan->may_encrypt && plan->encrypted)
+        json_object_set_new(config, "overlay.encryption", json_string("true"));
     json_t *created = NULL;
     if (create_object(form, "Networks/GetNetwork", "Networks/CreateNetwork",
                       json_pack("{s:s,s:o}", "name", plan->network, "config", config), err) ||

@@ -12,7 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { AFFECTED_SHOWN = 8 };
+enum { AFFECTED_SHOWN = 8, SUGGESTION_MS = 2000 };
 
 int report_check_format(const struct cli *cli, bool *is_data, struct error *err)
 {
@@ -208,11 +208,62 @@ int report_connect(struct cli *cli, struct covey_client **client, struct error *
     return cli_resolve(cli, argument, client, NULL, err);
 }
 
+static bool ask_briefly(struct covey_client *client, const char *method, json_t *request, json_t **response)
+{
+    const struct covey_options options = {.timeout_ms = SUGGESTION_MS};
+    return client_call_options(client, method, request, response, NULL, &options, ERROR_IGNORED) == STATUS_OK;
+}
+
+/* False also if a member cannot tell, or the client may not ask. */
+static bool can_encrypt_between(struct covey_client *client, const json_t *members)
+{
+    bool can = json_array_size(members) > 1;
+    for (size_t i = 0; can && i < json_array_size(members); i++) {
+        json_t *request = json_pack("{s:O, s:b}", "target", json_array_get(members, i), "esp", true);
+        can = ask_briefly(client, "covey.internal.v1.OverlayAgent/ProbeTunnel", request, NULL);
+    }
+    return can;
+}
+
+/* This is no incident: the overlay works as it was set up, and the step changes the MTU of running instances. */
+static void offer_encryption(struct cli *cli, struct covey_client *client)
+{
+    json_auto_t *list = NULL;
+    if (cli->quiet || !ask_briefly(client, "Networks/ListNetworks", json_pack("{s:i}", "recursion", 1), &list)) {
+        return;
+    }
+    const json_t *networks = json_object_get(list, "networks");
+    bool is_possible = false;
+    for (size_t i = 0; i < json_array_size(networks); i++) {
+        const json_t *network = json_array_get(networks, i), *config = json_object_get(network, "config");
+        if (!str_eq(json_text(config, "bridge.mode"), "overlay") || *json_text(config, "overlay.encryption") != '\0') {
+            continue;
+        }
+        is_possible = is_possible || can_encrypt_between(client, json_object_get(network, "locations"));
+        if (!is_possible) {
+            return;
+        }
+        fflush(stdout);
+        fprintf(
+            stderr,
+            "\nSuggestion: The overlay %s is not encrypted, so any computer in the hosts' network can read and\n"
+            "forge its packets. Let firewalls pass ESP (IP protocol 50) between the members, and run\n"
+            "  covey network set %s overlay.encryption=true\n"
+            "That lowers the MTU by 50 bytes, so restart the instances afterwards. To decline, set the key to false.\n",
+            json_text(network, "name"), json_text(network, "name"));
+    }
+}
+
 int run_doctor(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     if (report_connect(cli, &client, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return doctor_report(cli, client, cli_switch(cli, "details"), err);
+    const int status = doctor_report(cli, client, cli_switch(cli, "details"), err);
+    bool is_data = false;
+    if (status == STATUS_OK && report_check_format(cli, &is_data, err) == STATUS_OK && !is_data) {
+        offer_encryption(cli, client);
+    }
+    return status;
 }

@@ -15,7 +15,7 @@ typedef Covey__Internal__V1__OverlayMember OverlayMember;
 typedef Covey__Internal__V1__OverlayTopology OverlayTopology;
 typedef Covey__Internal__V1__UpdateOverlayRequest OverlayUpdate;
 
-enum { OVERLAY_NAME_BYTES = 64, HWADDR_BYTES = 18 };
+enum { OVERLAY_NAME_BYTES = 96 /* [PROJECT_]INSTANCE, with the project's ID */, HWADDR_BYTES = 18 };
 
 struct known_nic {
     int64_t id;
@@ -89,7 +89,9 @@ bool overlay__has_its_files(const struct network *network);
 void overlay__free_nics(struct overlay_state *state);
 
 /* ---- overlay_encryption.c ---- */
-/* FAILED_PRECONDITION if the network is encrypted and the kernel lacks ESP or AES-GCM. */
+/* FAILED_PRECONDITION if the kernel lacks ESP or AES-GCM. Needs no lock. */
+int overlay__check_kernel(struct error *err);
+/* The same if the network is encrypted. */
 int overlay__check_encryption(const struct network *network, struct error *err);
 /* Installs or removes the IPsec policies, and deletes the keys of former members. */
 int overlay__apply_encryption(const struct network *network, struct error *err);

@@ -51,23 +51,25 @@ static int run_commands(struct buf *lines, struct error *err)
     return status;
 }
 
-int overlay__check_encryption(const struct network *network, struct error *err)
+int overlay__check_kernel(struct error *err)
 {
     static const char trial[] = "127.0.0.1"; /* No policy selects this key, so no packet uses it. */
     char key[2 * KEY_BYTES + 1];
     struct buf lines = {0};
     struct error reason = ERROR_INIT;
-    if (!network__bool(network, "overlay.encryption")) {
-        return STATUS_OK;
-    }
     const uint32_t spi = generate_key(key);
-    add_key_command(&lines, trial, trial, spi, overlay__number(network, "overlay.port"), key);
+    add_key_command(&lines, trial, trial, spi, 0, key);
     add_delete_command(&lines, trial, trial, spi);
     if (run_commands(&lines, &reason) != STATUS_OK) {
         return error_set(err, STATUS_FAILED_PRECONDITION,
                          "overlay.encryption requires a kernel with IPsec ESP and AES-GCM (%s)", reason.text);
     }
     return STATUS_OK;
+}
+
+int overlay__check_encryption(const struct network *network, struct error *err)
+{
+    return network__bool(network, "overlay.encryption") ? overlay__check_kernel(err) : STATUS_OK;
 }
 
 /* ---- policies ---- */

@@ -2,7 +2,8 @@
  *
  * Like VXLAN, it sends from an arbitrary port, so that a stateful firewall does not take the peers' datagrams for
  * replies. It receives with a raw socket, which gets a copy of what has passed the firewall, also if an overlay already
- * owns the port. The tunnel itself discards the datagrams, because they are not VXLAN packets. */
+ * owns the port. The tunnel itself discards the datagrams, because they are not VXLAN packets. A probe
+ * of ESP sends the same payload with that protocol, and the kernel discards it for lack of a key. */
 #include "overlay.h"
 
 #include "proto/rpc/rpc.h"
@@ -28,11 +29,12 @@ enum {
     PACKET_BYTES_MAX = 65535,
     RECEIVE_BUFFER_BYTES = 8 << 20, /* several rounds of a hundred hosts */
     NONCE_BYTES = 64,
+    ESP_HEADER_BYTE = 0x63,
 };
 
 /* The start of each datagram. The rest is padding. */
 struct payload {
-    uint8_t vxlan_header[8]; /* zeros */
+    uint8_t vxlan_header[8]; /* zeros for UDP; the SPI and the sequence number for ESP */
     char nonce[NONCE_BYTES];
     uint8_t heard; /* the sender has received a datagram from the recipient */
 };
@@ -51,6 +53,11 @@ struct probe {
     struct payload *payload;
     size_t payload_bytes;
 };
+
+static size_t transport_bytes(const struct probe *probe)
+{
+    return probe->request->esp ? 0 : sizeof(struct udphdr);
+}
 
 static int read_request(struct probe *probe, struct arena *arena, struct error *err)
 {
@@ -73,8 +80,9 @@ static int read_request(struct probe *probe, struct arena *arena, struct error *
         }
     }
     probe->payload_bytes =
-        request->mtu - sizeof(struct udphdr) - (probe->own.family == AF_INET6 ? IPV6_HEADER_BYTES : IPV4_HEADER_BYTES);
+        request->mtu - transport_bytes(probe) - (probe->own.family == AF_INET6 ? IPV6_HEADER_BYTES : IPV4_HEADER_BYTES);
     probe->payload = arena_alloc(arena, probe->payload_bytes);
+    memset(probe->payload->vxlan_header, request->esp ? ESP_HEADER_BYTE : 0, sizeof probe->payload->vxlan_header);
     memcpy(probe->payload->nonce, request->nonce, NONCE_BYTES);
     return STATUS_OK;
 }
@@ -91,6 +99,11 @@ static int attach_filter(const struct probe *probe)
         BPF_STMT(BPF_RET, PACKET_BYTES_MAX),
         BPF_STMT(BPF_RET, 0),
     };
+    if (probe->request->esp) { /* The SPI takes the place of the ports. */
+        code[2].k = ESP_HEADER_BYTE * 0x0101;
+        code[3].k = 0;
+        code[4].k = ESP_HEADER_BYTE * 0x01010101;
+    }
     const struct sock_fprog program = {.len = countof(code), .filter = code};
     return setsockopt(probe->receiver, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program);
 }
@@ -100,11 +113,12 @@ static int open_sockets(struct probe *probe, struct error *err)
 {
     const int forbid_fragments = IP_PMTUDISC_PROBE;
     const int buffer = RECEIVE_BUFFER_BYTES;
-    const bool ipv6 = probe->own.family == AF_INET6;
+    const bool ipv6 = probe->own.family == AF_INET6, esp = probe->request->esp;
+    const int protocol = esp ? IPPROTO_ESP : IPPROTO_UDP;
     struct sockaddr_storage own;
     const socklen_t length = overlay__socket_address(probe->request->address, 0, &own);
-    probe->sender = socket(probe->own.family, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    probe->receiver = socket(probe->own.family, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, IPPROTO_UDP);
+    probe->sender = socket(probe->own.family, (esp ? SOCK_RAW : SOCK_DGRAM) | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
+    probe->receiver = socket(probe->own.family, SOCK_RAW | SOCK_CLOEXEC | SOCK_NONBLOCK, protocol);
     if (probe->sender < 0 || probe->receiver < 0 || attach_filter(probe) != 0 ||
         bind(probe->sender, (struct sockaddr *)&own, length) != 0 ||
         bind(probe->receiver, (struct sockaddr *)&own, length) != 0 ||
@@ -128,7 +142,8 @@ static bool send_round(struct probe *probe)
         if (peer->confirmed && peer->last_rounds++ >= LAST_ROUNDS) {
             continue;
         }
-        const socklen_t length = overlay__socket_address(probe->request->peers[i], (int)probe->request->port, &to);
+        const int port = probe->request->esp ? 0 : (int)probe->request->port;
+        const socklen_t length = overlay__socket_address(probe->request->peers[i], port, &to);
         probe->payload->heard = peer->heard;
         /* The peer reports a datagram that could not be sent. */
         (void)sendto(probe->sender, probe->payload, probe->payload_bytes, 0, (struct sockaddr *)&to, length);
@@ -155,7 +170,7 @@ static void receive_datagram(struct probe *probe)
     struct sockaddr_storage from = {0};
     socklen_t length = sizeof from;
     const ssize_t size = recvfrom(probe->receiver, packet, sizeof packet, MSG_TRUNC, (struct sockaddr *)&from, &length);
-    const size_t offset = (probe->own.family == AF_INET6 ? 0 : (size_t)(packet[0] & 0xf) * 4) + sizeof(struct udphdr);
+    const size_t offset = (probe->own.family == AF_INET6 ? 0 : (size_t)(packet[0] & 0xf) * 4) + transport_bytes(probe);
     const struct payload *payload = (const struct payload *)(packet + offset);
     if (size != (ssize_t)(offset + probe->payload_bytes) ||
         memcmp(payload->nonce, probe->request->nonce, NONCE_BYTES) != 0) {
@@ -184,7 +199,6 @@ static void receive_round(struct probe *probe)
 static void list_silent_peers(const struct probe *probe, struct arena *arena,
                               Covey__Internal__V1__ProbeTunnelResponse *out)
 {
-    covey__internal__v1__probe_tunnel_response__init(out);
     out->silent_peers = arena_alloc(arena, (probe->request->n_peers + 1) * sizeof *out->silent_peers);
     for (size_t i = 0; i < probe->request->n_peers; i++) {
         if (!probe->peers[i].heard) {
@@ -198,6 +212,14 @@ int overlay__probe_tunnel(struct rpc_call *call, const Covey__Internal__V1__Prob
 {
     struct arena *arena = rpc_arena(call);
     struct probe probe = {.request = request, .sender = -1, .receiver = -1};
+    *response = arena_alloc(arena, sizeof **response);
+    covey__internal__v1__probe_tunnel_response__init(*response);
+    if (request->esp) {
+        const int status = overlay__check_kernel(err);
+        if (status != STATUS_OK || request->n_peers == 0) {
+            return status;
+        }
+    }
     if (read_request(&probe, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -206,7 +228,6 @@ int overlay__probe_tunnel(struct rpc_call *call, const Covey__Internal__V1__Prob
         for (int round = 0; round < ROUNDS_MAX && !rpc_call_cancelled(call) && send_round(&probe); round++) {
             receive_round(&probe);
         }
-        *response = arena_alloc(arena, sizeof **response);
         list_silent_peers(&probe, arena, *response);
     }
     if (probe.sender >= 0) {
