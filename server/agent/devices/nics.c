@@ -468,14 +468,6 @@ static int check_live(const json_t *nic, struct error *err)
     return STATUS_OK;
 }
 
-static bool is_running(const struct host *host, const char *key)
-{
-    json_t *parts = devices__recorded(host, key, "now");
-    const bool recorded = parts != NULL;
-    json_decref(parts);
-    return recorded;
-}
-
 static bool is_attached(const struct host *host, const char *key, const char *device, const char *network)
 {
     json_auto_t *parts = devices__recorded(host, key, "now");
@@ -500,7 +492,6 @@ static int register_with_dhcp(const struct part_owner *owner, const json_t *nic,
                                    .ipv6 = part_text(nic, "ipv6"),
                                    .announced = json_is_true(json_object_get(nic, "announced")),
                                    .has_vlan = nic_script_sets_vlan(part_text(nic, "up")),
-                                   .is_running = is_running,
                                    .is_attached = is_attached};
     return networks__remember_nic(owner->host, owner->key, &entry, err);
 }

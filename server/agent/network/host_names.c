@@ -61,16 +61,15 @@ void host_names__filter(const char *text, const char *hostname, struct buf *out)
     free(copy);
 }
 
-/* dnsmasq would apply no-hosts only to the original file. */
-static bool is_turned_off(const struct network *network)
+bool host_names__has_raw_option(const struct network *network, const char *option)
 {
     const char *raw = network__get(network, "raw.dnsmasq");
     char *copy = xstrdup(raw != NULL ? raw : ""), *save = NULL;
     bool found = false;
     for (char *line = strtok_r(copy, "\n", &save); line != NULL && !found; line = strtok_r(NULL, "\n", &save)) {
         line += strspn(line, BLANKS);
-        line[strcspn(line, BLANKS "#")] = '\0';
-        found = str_eq(line, "no-hosts");
+        line[strcspn(line, BLANKS "#=")] = '\0';
+        found = str_eq(line, option);
     }
     free(copy);
     return found;
@@ -82,7 +81,10 @@ void host_names__write(const struct network *network)
     struct error err = ERROR_INIT;
     char hostname[HOST_NAME_MAX + 1] = "";
     char *path = xasprintf("%s/" HOST_NAMES_FILE, network->dir);
-    int status = is_turned_off(network) ? STATUS_OK : file_read("/etc/hosts", HOSTS_BYTES_MAX, &text, &err);
+    /* dnsmasq would apply no-hosts only to the original file. */
+    int status = host_names__has_raw_option(network, "no-hosts")
+                     ? STATUS_OK
+                     : file_read("/etc/hosts", HOSTS_BYTES_MAX, &text, &err);
     if (status == STATUS_OK || status == STATUS_NOT_FOUND) {
         const bool named = gethostname(hostname, sizeof hostname) == 0;
         host_names__filter(text.len > 0 ? text.data : "", named ? hostname : "localhost", &served);

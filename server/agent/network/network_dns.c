@@ -1,7 +1,8 @@
 /* The DHCP and DNS server of a bridge: one dnsmasq per network. It makes itself a daemon, so it outlives ours and is taken over at the next start: known
  * by its pid file, its command line and, from then on, a pidfd. A server with other arguments than wanted is replaced. Under networks->lock. */
 #include "host_names.h"
-#include "network_private.h"
+#include "network_names.h"
+#include "network_resolver.h"
 #include "proto/core/proc.h"
 #include "proto/core/program.h"
 #include "server/agent/system/detached.h"
@@ -17,7 +18,7 @@
 #include <unistd.h>
 
 enum {
-    ARGUMENTS_MAX = 178,
+    ARGUMENTS_MAX = 182,
     IDLE_POLL_MS = 2,
     IDLE_POLLS_MAX = 250, /* the networks' lock is held meanwhile */
 };
@@ -98,9 +99,9 @@ static void add_ipv4(const struct network *network, struct arguments *list)
         add(list, "--listen-address=%s", network->own_ipv4);
         if (!gateway)
             add(list, "--dhcp-option=3,%s", from);
-        if (!has_nameservers)
-            add(list, "--dhcp-option=6,%s", from);
     }
+    if (!has_nameservers && (network->own_ipv4[0] || resolver__is_wanted(network))) /* dnsmasq announces itself only on port 53 */
+        add(list, "--dhcp-option=6,%s", from);
     if (!str_eq(bridge__mtu(network), "1500"))
         add(list, "--dhcp-option-force=26,%s", bridge__mtu(network));
     if (network->driver->spans_cluster) { /* only the addresses that the database has allocated */
@@ -135,7 +136,8 @@ static void add_ipv6(const struct network *network, struct arguments *list)
     subnet_text(&subnet, false, text);
     add(list, "--listen-address=%s", text);
     add(list, "--enable-ra");
-    add_nameservers(network, AF_INET6, list);
+    if (!add_nameservers(network, AF_INET6, list) && resolver__is_wanted(network))
+        add(list, "--dhcp-option=option6:dns-server,[%s]", text);
     if (!network__bool(network, "ipv6.dhcp")) {
         add(list, "--dhcp-range=::,constructor:%s,ra-only", network->name);
         return;
@@ -211,6 +213,8 @@ static void make_arguments(const struct network *network, struct arguments *list
     add(list, "--conf-file=%s", *raw ? raw : "/dev/null"); /* with an empty name it reads /etc/dnsmasq.conf */
     free(raw);
     add(list, "--strict-order");
+    if (resolver__is_wanted(network))
+        add(list, "--port=%d", DNSMASQ_PORT);
     add(list, "--bind-interfaces");
     add(list, "--except-interface=lo");
     add(list, "--interface=%s", network->name);
@@ -235,6 +239,8 @@ static void make_arguments(const struct network *network, struct arguments *list
     if (!str_eq(network__get(network, "dns.mode"), "none")) {
         add(list, "--domain=%s", domain);
         add(list, "--local=/%s/", domain);
+        if (resolver__is_wanted(network))
+            add(list, "--dhcp-fqdn"); /* covey-dns adds the domain to a single name */
         add_gateway_name(network, domain, list);
     }
     if (network->driver->spans_cluster)
@@ -301,6 +307,7 @@ void dns__stop(struct network *network)
 {
     find(network);
     dns__await_idle(network->dns_pid); /* it would exit without handling a release that was just sent */
+    resolver__stop(network);
     detached_stop(network->dns_fd, NETWORK_DNS_STOP_MS_MAX);
     dns__forget(network);
 }
@@ -331,6 +338,8 @@ static int start(struct network *network, const struct arguments *list, struct e
         if (!detached_alive(network->dns_fd))
             rc = error_set(err, STATUS_INTERNAL, "dnsmasq of network \"%s\" exited immediately", network->name);
     }
+    if (!rc && (rc = resolver__start(network, err)) != STATUS_OK)
+        dns__stop(network);
     if (!rc)
         log_info("network.dns", "network=%s pid=%d", network->name, network->dns_pid);
     free(pid_file);
@@ -351,7 +360,8 @@ int dns__apply(struct network *network, struct error *err)
     host_names__write(network);
     make_arguments(network, &list);
     find(network);
-    if (!rc && (!detached_alive(network->dns_fd) || !detached_has_arguments(network->dns_pid, (const char *const *)list.items + 1) || access(leases, F_OK) < 0)) { /* without its files nobody sees the leases */
+    if (!rc && (!detached_alive(network->dns_fd) || !detached_has_arguments(network->dns_pid, (const char *const *)list.items + 1) || resolver__is_missing(network) ||
+                access(leases, F_OK) < 0)) { /* without its files nobody sees the leases */
         dns__stop(network);
         rc = start(network, &list, err);
     }
@@ -419,6 +429,7 @@ int dns__leases(const struct network *network, struct arena *arena, Covey__V1__L
         if (lease_line(line, lease, arena))
             out->leases[out->n_leases++] = lease;
     }
+    names__restore(network, arena, out);
     buf_free(&text);
     free(path);
     return rc;

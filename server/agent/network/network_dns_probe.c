@@ -1,6 +1,6 @@
-/* Finds a dnsmasq that runs but hangs. It has one thread, so an answer to a DNS query shows that DHCP is served too.
- * One call sends the query and a later one looks for the answer. Runs on the watcher's thread, with the lock held. */
-#include "network_private.h"
+/* Finds a dnsmasq or covey-dns that hangs. The query passes both, and dnsmasq has one thread, so an answer shows that
+ * DHCP is served too. One call sends the query and a later one looks for the answer. Runs on the watcher's thread, with the lock held. */
+#include "network_resolver.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -84,7 +84,7 @@ static void count_miss(struct network *network, const struct subnet *gateway)
 {
     const unsigned misses = ++network->dns_probe.misses;
     char address[SUBNET_TEXT_MAX];
-    if (misses == MISSES_TO_KILL) { /* The watcher starts another one. */
+    if (misses == MISSES_TO_KILL) { /* The watcher starts both programs again. */
         log_warn("network.dns_hangs", "network=%s pid=%d", network->name, network->dns_pid);
         pidfd_send_signal(network->dns_fd, SIGKILL, NULL, 0);
     } else if (misses >= MISSES_TO_REPORT) {
@@ -107,6 +107,9 @@ void dns_probe__run(struct network *network)
     if (network->dns_pid == 0 || !find_gateway(network, &gateway)) {
         network__report(network, FAULT_DNS_SILENT, NULL);
         return;
+    }
+    if (resolver__is_missing(network)) {
+        pidfd_send_signal(network->dns_fd, SIGTERM, NULL, 0); /* The watcher starts both programs again. */
     }
     if (time_mono_ms() < probe->due_ms || (probe->pid == 0 && !open_socket(probe, &gateway, network->dns_pid))) {
         return;

@@ -2,86 +2,14 @@
  * it. The servers read them on SIGHUP. Any thread. */
 #include "server/model/device_rules.h"
 #include "fixed_leases.h"
+#include "network_names.h"
 #include "network_subnets.h"
 #include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
-
-enum { HOST_LINE_BYTES_MAX = 1024 };
-
-/* Takes the name out of a NIC's file. Returns false if the file does not end in that name. */
-static bool cut_name(const char *path, const char *name, struct buf *line)
-{
-    char *last = file_read(path, HOST_LINE_BYTES_MAX, line, ERROR_IGNORED) == STATUS_OK && line->data ? strrchr(line->data, ',') : NULL;
-    if (!last || strncasecmp(last + 1, name, strlen(name)) != 0 || !str_eq(last + 1 + strlen(name), "\n"))
-        return false;
-    line->len = (size_t)(last - line->data);
-    buf_puts(line, "\n");
-    return true;
-}
-
-/* A failover may bring an instance to a host where one of another project has its name. A running instance keeps the
- * name. A stopped one loses it, until its next start writes its file again. */
-static bool claim_name(const struct host *host, const struct dhcp_nic *nic, const char *hosts, const char *own_key)
-{
-    bool available = true;
-    DIR *dir = opendir(hosts);
-    for (struct dirent *entry; dir && available && (entry = readdir(dir));) {
-        const char *dot = strrchr(entry->d_name, '.');
-        if (!dot || entry->d_name[0] == '.' || !strcasestr(entry->d_name, nic->instance)) /* the key has the name */
-            continue;
-        char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name), *path = xasprintf("%s/%s", hosts, entry->d_name);
-        struct buf line = {0};
-        if (!str_eq(key, own_key) && cut_name(path, nic->instance, &line))
-            available = !nic->is_running(host, key) && file_write_atomic(path, line.data, line.len, 0644, ERROR_IGNORED) == STATUS_OK;
-        buf_free(&line);
-        free(path);
-        free(key);
-    }
-    if (dir)
-        closedir(dir);
-    return available;
-}
-
-/* Keys are [PROJECT_]INSTANCE. */
-static const char *name_in_key(const char *key)
-{
-    return strrchr(key, '_') ? strrchr(key, '_') + 1 : key;
-}
-
-/* The NIC in `own` is about to be forgotten. If it has its instance's name, one that claim_name() left without gets it. */
-static void pass_name_on(const char *hosts, const char *own, const char *own_key)
-{
-    const char *name = name_in_key(own_key);
-    char *own_path = xasprintf("%s/%s", hosts, own);
-    struct buf own_line = {0};
-    DIR *dir = cut_name(own_path, name, &own_line) ? opendir(hosts) : NULL;
-    bool passed = false;
-    for (struct dirent *entry; dir && !passed && (entry = readdir(dir));) {
-        const char *dot = strrchr(entry->d_name, '.');
-        if (!dot || entry->d_name[0] == '.')
-            continue;
-        char *key = xasprintf("%.*s", (int)(dot - entry->d_name), entry->d_name), *path = xasprintf("%s/%s", hosts, entry->d_name);
-        struct buf line = {0};
-        passed = !str_eq(key, own_key) && strcasecmp(name_in_key(key), name) == 0;
-        if (passed && !cut_name(path, name, &line) && line.len > 0) {
-            line.len = strcspn(line.data, "\n");
-            buf_printf(&line, ",%s\n", name_in_key(key));
-            file_write_atomic(path, line.data, line.len, 0644, ERROR_IGNORED); /* else its next start writes it */
-        }
-        buf_free(&line);
-        free(path);
-        free(key);
-    }
-    if (dir)
-        closedir(dir);
-    buf_free(&own_line);
-    free(own_path);
-}
 
 /* Files are <instance key>.<device>; a key may hold dots, the escaped name of a device none. */
 static bool forget_in(struct network *network, const char *key, const char *device)
@@ -97,7 +25,6 @@ static bool forget_in(struct network *network, const char *key, const char *devi
         char *path = xasprintf("%s/%s", hosts, entry->d_name);
         fixed_leases__end_former(network, path, NULL); /* nothing else records the NIC's hardware address */
         free(path);
-        pass_name_on(hosts, entry->d_name, key);
         any = unlinkat(dirfd(dir), entry->d_name, 0) == 0 || any;
     }
     if (dir)
@@ -141,7 +68,7 @@ char *network__nic_file(const struct network *network, const char *key, const ch
     return path;
 }
 
-static int remember(const struct host *host, const struct network *network, const char *key, const struct dhcp_nic *nic, struct error *err)
+static int remember(const struct network *network, const char *key, const struct dhcp_nic *nic, struct error *err)
 {
     const char *ipv4 = nic->ipv4, *ipv6 = nic->ipv6;
     char *hosts = xasprintf("%s/dnsmasq.hosts", network->dir), *path = network__nic_file(network, key, nic->device);
@@ -153,8 +80,7 @@ static int remember(const struct host *host, const struct network *network, cons
         buf_printf(&line, ",%s", ipv4);
     if (*ipv6)
         buf_printf(&line, ",[%s]", ipv6);
-    if (network__names_instances(network) && claim_name(host, nic, hosts, key))
-        buf_printf(&line, ",%s", nic->instance);
+    names__add_label(network, key, &line);
     buf_puts(&line, "\n");
     if (stat(hosts, &st) == 0) { /* else the network has no server */
         rc = file_write_atomic(path, line.data, line.len, 0644, err);
@@ -179,7 +105,7 @@ int networks__remember_nic(struct host *host, const char *key, const struct dhcp
     if (network && network->driver->manages_addresses)
         rc = fixed_leases__claim(host, network, key, nic, err);
     if (!rc && network && network->driver->manages_addresses && !network->driver->spans_cluster) /* the leader names the NICs of an overlay */
-        rc = remember(host, network, key, nic, err);
+        rc = remember(network, key, nic, err);
     pthread_mutex_unlock(&host->networks->lock);
     return rc;
 }

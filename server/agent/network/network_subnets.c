@@ -1,7 +1,7 @@
 /* See network_subnets.h. An announced NIC has an empty file of the same name in the directory MARKS. */
 #include "network_subnets.h"
 
-#include "network_private.h"
+#include "network_names.h"
 #include "proto/core/passing.h"
 #include "server/agent/system/sysfs.h"
 
@@ -69,7 +69,7 @@ int announced__mark(const struct network *network, const char *file, bool announ
     return status;
 }
 
-/* The line is "HWADDR[,ADDRESS][,[ADDRESS]][,NAME]". */
+/* The line is "HWADDR[,ADDRESS][,[ADDRESS]][,LABEL]". */
 static void add_line(char *line, struct arena *arena, Covey__V1__ListNetworkLeasesResponse *out)
 {
     char *rest = NULL, *last = strrchr(line, ',');
@@ -116,9 +116,8 @@ void announced__write_names(const struct network *network)
     const Covey__V1__ListNetworkLeasesResponse list = list_announced(network, &arena);
     for (size_t i = 0; i < list.n_leases; i++) {
         const Covey__V1__NetworkLease *lease = list.leases[i];
-        if (*lease->hostname != '\0') {
-            buf_printf(&text, "%s %s.%s %s\n", lease->address, lease->hostname, network__get(network, "dns.domain"),
-                       lease->hostname);
+        if (*lease->hostname != '\0' && !str_eq(network__get(network, "dns.mode"), "none")) {
+            buf_printf(&text, "%s %s.%s\n", lease->address, lease->hostname, network__get(network, "dns.domain"));
         }
     }
     struct stat file; /* dnsmasq complains about a missing one */
@@ -141,4 +140,5 @@ void announced__add_leases(const struct network *network, struct arena *arena,
     }
     out->leases = all;
     out->n_leases += more.n_leases;
+    names__restore(network, arena, out);
 }

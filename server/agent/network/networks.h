@@ -56,8 +56,6 @@ struct dhcp_nic {
     bool announced;          /* it takes no lease, but its name must resolve */
     /* The DHCP server does not hear a NIC in a VLAN, and other VLANs may have its addresses. */
     bool has_vlan;
-    /* Whether another instance of this name runs. */
-    bool (*is_running)(const struct host *host, const char *key);
     /* Whether an instance runs with a NIC in this network, without a VLAN. `device` is escaped as in its file. */
     bool (*is_attached)(const struct host *host, const char *key, const char *device, const char *network);
 };

@@ -180,12 +180,17 @@ def peers_and_uplinks_reach_no_namesake() -> None:
 
 @test(240)
 def tenants_leave_former_dns_names_alone() -> None:
+    """Only OVN networks share their names between projects."""
     needs_covey("LXD gives a name to whoever asks first")
-    member = HostCluster(1)[1]
-    run(member, f"network create br0 {SUBNET}", "network create own ipv4.address=10.97.0.1/24 ipv6.address=none",
-        "network create net0 bridge.mode=overlay ipv4.address=10.99.0.1/24 ipv6.address=none",
+    cluster = OvnCluster(1)
+    member = cluster[1]
+    cluster.create_uplink()
+    run(member, *(f"network create {name} --type ovn network={UPLINK} ipv4.address=10.{number}.0.1/24 "
+                  "ipv4.nat=true ipv6.address=none" for number, name in enumerate(("br0", "net0"), 98)),
+        "network create own bridge.mode=overlay ipv4.address=10.97.0.1/24 ipv6.address=none",
         "project create team -c restricted=true", "profile device add default root disk path=/ pool=default "
-        "--project team", "init --empty web -n net0", "init --empty db -n br0", "delete web", "rename db other")
+        "--project team", "init --empty web -n net0", "init --empty db -n br0", "delete web", "rename db other",
+        "init --empty db -n own", "delete db")
 
     def nic(network: str) -> dict[str, object]:
         return {"devices": {"eth0": {"type": "nic", "network": network}}}

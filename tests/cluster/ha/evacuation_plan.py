@@ -5,6 +5,7 @@ import os
 from dns_tools import short
 from harness import main, refused, test, wait_until
 from host_cluster import HostCluster, run_inside
+from overlay_cluster import Place
 
 STATE = "/1.0/cluster/members/node2/state"
 PROXY = {"type": "proxy", "listen": "tcp:127.0.0.1:8000", "connect": "tcp:127.0.0.1:80"}
@@ -92,6 +93,7 @@ def check_namesakes(cluster, member):
     member.rest.patch("/1.0/cluster/members/node1", {"config": {"scheduler.instance": "manual"}})
     create(member, "twin", "node2", start=True, devices=NIC, config={"replica.members": "1"})
     member.rest.post("/1.0/instances/twin/replicas", {})
+    create(member, "Twin", "node3", devices=NIC)
     create(member, "twin", "node3", "p", start=True, devices=NIC)
     twin = next(one for one in member.rest.get(f"{STATE}/plan?action=evacuate")["instances"] if one["name"] == "twin")
     assert twin["to"] == "node2" and "node3: has an instance of the same name" in twin["why"], twin
@@ -111,11 +113,11 @@ def check_namesakes(cluster, member):
         def agrees():
             state = member.rest.get(f"/1.0/instances/twin/state?project={project}")
             addresses = [one["address"] for one in state["network"]["eth0"]["addresses"] if one["family"] == "inet"]
-            return addresses and short(member, "10.98.0.1", "twin.lxd", "a") == addresses
+            place = Place(f"../../proc/{state['pid']}/ns/net", None)
+            return addresses and short(place, "10.98.0.1", "twin.lxd", "a") == addresses
         wait_until(agrees, 90, f"the name of the twin in project {project}", every=0.5)
     wait_until(lambda: "inet " in run_inside(member, "twin", "ip -4 addr show eth0"), 90, "a lease", every=0.5)
     resolves_to("p")
-    member.covey("delete", "--force", "twin", "--project", "p")
     resolves_to("default")
 
 

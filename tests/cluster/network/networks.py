@@ -3,6 +3,7 @@ import os
 import shutil
 
 import harness
+import worlds
 from harness import busybox_image, main, refused, test, wait_until
 from host_cluster import HostCluster
 
@@ -195,17 +196,17 @@ def network_keys_and_names():
 
 
 def namesakes_stay_apart(first):
-    """Two instances of one name, of different projects, do not meet in a network of one host."""
-    first.rest.post("/1.0/projects", {"name": "other", "config": {"features.images": "false", "features.profiles": "false"}})
-    for name, place, project in (("c1", "node1", "default"), ("c1", "node2", "other"), ("c2", "node3", "default"), ("c3", "node3", "default")):
-        first.rest.post(f"/1.0/instances?project={project}&target={place}", {
+    """Two instances of one DNS name, in one project, do not meet in a network of one host."""
+    twin = worlds.CURRENT.name("instance", "c1").capitalize()
+    for name, place in (("c1", "node1"), (twin, "node2"), ("c2", "node3"), ("c3", "node3")):
+        first.rest.post(f"/1.0/instances?target={place}", {
             "name": name, "source": {"type": "none"}, "devices": {"eth0": {"type": "nic", "network": "br0"}}})
-    refused(400, 'Instance DNS name "c1" already used on network', first.rest.post, "/1.0/instances/c1?project=other&target=node1",
-            {"name": "c1", "migration": True})
+    refused(400, 'Instance DNS name "c1" already used on network', first.rest.post, f"/1.0/instances/{twin}?target=node1",
+            {"name": twin, "migration": True})
     first.rest.post("/1.0/cluster/members/node2/state", {"action": "evacuate"})  # node1 has fewer instances than node3
-    assert first.rest.get("/1.0/instances/c1?project=other")["location"] == "node3"
-    for path in ("c1?project=other", "c1", "c2", "c3"):
-        first.rest.delete(f"/1.0/instances/{path}")
+    assert first.rest.get(f"/1.0/instances/{twin}")["location"] == "node3"
+    for name in (twin, "c1", "c2", "c3"):
+        first.rest.delete(f"/1.0/instances/{name}")
 
 
 @test(180)

@@ -3,12 +3,11 @@ import ipaddress
 import os
 import socket
 import struct
-import subprocess
 
 import worlds
 from harness import main, refused, test, wait_until
 from overlay_cluster import (GATEWAY, GATEWAY6, NAME, OUTSIDE, PORT, SECONDS, OverlayCluster, Place,
-                             destinations, host, listening, tunnel)
+                             destinations, host, kernel_has_esp, listening, tunnel)
 from host_cluster import pid_of
 
 PATH = f"/1.0/networks/{NAME}"
@@ -24,16 +23,6 @@ def assert_gone(cluster, name):
     for member in cluster:
         assert name not in member.interfaces() and f"covey_{name}" not in member.tables(), member.name
         assert member.dns(name) is None, member.name
-
-
-def kernel_has_esp(member):
-    key = "0x" + "00" * 20
-    try:
-        member.shell("sh", "-ec", "ip xfrm state add src 127.0.0.1 dst 127.0.0.1 proto esp spi 256 aead "
-                     f"'rfc4106(gcm(aes))' {key} 128; ip xfrm state flush")
-    except subprocess.CalledProcessError:
-        return False
-    return True
 
 
 def check_refusals(cluster):
@@ -222,8 +211,7 @@ def check_duplicates(cluster, c1):
     for address, text in ((c1.ipv4, "already defined"), (cluster.own_address(member), "used by a cluster member")):
         refused(400, text, cluster.create, "bad", cluster[3],
                 devices={"eth0": {"type": "nic", "network": NAME, "ipv4.address": address}})
-    member.rest.post("/1.0/projects", {"name": "p", "config": {"features.profiles": "false"}})
-    refused(400, 'DNS name "c1" already used', member.rest.post, "/1.0/instances?project=p&target=node3",
+    refused(400, 'DNS name "c1" already used', member.rest.post, "/1.0/instances?target=node3",
             {"name": worlds.CURRENT.name("instance", "c1").capitalize(), "source": {"type": "none"}})
     cluster.stop("twin")
     addresses = cluster.leases("twin")

@@ -155,6 +155,7 @@ DIFFERENCES = {
     "Disks keep their volumes": (OTHER_RESULT, []),
     "Grants end with their object": (OTHER_RESULT, []),
     "Reserved DNS names": (OTHER_RESULT, []),
+    "Names belong to a project": (OTHER_RESULT, []),
     "Existing files": (OTHER_RESULT, []),
     "Existing aliases": (OTHER_RESULT, []),
     "Formulas in CSV": (OTHER_RESULT, []),

@@ -26,7 +26,7 @@ CONFIGS = {
     "managed again": {},
 }
 REQUESTED = bytes([1, 3, 6, 12, 15, 26, 28, 42, 51, 54, 58, 59, 119, 121])
-DISCOVER, REQUEST, RENEWAL, REBINDING = 1, 3, 58, 59
+DISCOVER, REQUEST, HOST_NAME, RENEWAL, REBINDING = 1, 3, 12, 58, 59
 SIOCGIFINDEX = 0x8933
 
 
@@ -88,7 +88,7 @@ def advertisement(place):
         found[options[0]], options = options[2:8 * options[1]], options[8 * options[1]:]
     found.pop(1)
     if 25 in found:  # The DNS server is the bridge's link-local address, or its global one.
-        found[25] = found[25][:14]
+        found[25] = found[25][:6]
     return found
 
 
@@ -126,6 +126,7 @@ def observe(rest):
         rest.put("/1.0/networks/br0", {"config": BASE | config})
         seen[title, "lease"] = lease(place, HWADDR, "chosen")
         seen[title, "lease in a project"], tenant = lease(place, TENANT_HWADDR, "c2")
+        seen[title, "lease in a project"].pop(HOST_NAME)  # see the differences page
         seen[title, "lease of an unknown client"], nested = lease(place, NESTED_HWADDR, "nested")
         seen[title, "advertisement"] = advertisement(place)
         found = answers(place, {tenant: "TENANT", nested: "NESTED"}, config.get("dns.domain", "lxd"))
@@ -143,7 +144,10 @@ def containers_observe_the_same_network():
     with concurrent.futures.ThreadPoolExecutor() as pool:
         theirs, ours = pool.map(observe, (lxd.rest, cluster[1].rest))
     assert ours["defaults", "c1.lxd A"] == ("NOERROR", [f"0 IN A {FIXED}"]), ours
-    different = {key for key in theirs if theirs[key] != ours[key]}
+    # The differences page explains why an instance of the default project does not learn the tenant's names.
+    foreign = {key for key in theirs if re.fullmatch(r"c2(\.lxd|\.example\.test)? A|-x TENANT", key[1])}
+    assert foreign and not any(ours[key][1] for key in foreign), ours
+    different = {key for key in theirs.keys() - foreign if theirs[key] != ours[key]}
     assert not different, "".join(f"\n{key}\n  LXD:   {theirs[key]}\n  covey: {ours[key]}"
                                   for key in sorted(different))
 

@@ -5,6 +5,7 @@
  * forget something. The files are not synced to disk: the leader sends all NICs again before any instance starts. */
 #include "overlay.h"
 
+#include "server/agent/network/network_names.h"
 #include "server/agent/system/link.h"
 
 #include <dirent.h>
@@ -76,9 +77,15 @@ static void format_names(const struct nic_changes *changes, const struct known_n
 {
     const char *const addresses[] = {nic->ipv4, nic->ipv6};
     const char *domain = network__get(changes->network, "dns.domain");
-    for (size_t i = 0; i < 2 && !str_eq(network__get(changes->network, "dns.mode"), "none"); i++) {
+    char label[LABEL_BYTES];
+    if (str_eq(network__get(changes->network, "dns.mode"), "none")) {
+        return;
+    }
+    names__label(nic->name, label);
+    buf_printf(out, "#%s,%s %s\n", nic->hwaddr, label, nic->name); /* for covey-dns */
+    for (size_t i = 0; i < countof(addresses); i++) {
         if (*addresses[i] != '\0') {
-            buf_printf(out, "%s %s.%s %s\n", addresses[i], nic->name, domain, nic->name);
+            buf_printf(out, "%s %s.%s\n", addresses[i], label, domain);
         }
     }
 }
@@ -313,7 +320,7 @@ static int check_nics(const OverlayUpdate *update, struct error *err)
 {
     for (size_t i = 0; i < update->n_nics; i++) {
         const Covey__Internal__V1__OverlayNic *nic = update->nics[i];
-        const size_t length = strspn(nic->name, "abcdefghijklmnopqrstuvwxyz0123456789-");
+        const size_t length = strspn(nic->name, "abcdefghijklmnopqrstuvwxyz0123456789-_");
         if (length == 0 || length >= OVERLAY_NAME_BYTES || nic->name[length] != '\0' || !device_is_mac(nic->hwaddr) ||
             !is_address_or_empty(nic->ipv4) || !is_address_or_empty(nic->ipv6)) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "NIC %lld of the overlay has an invalid name or address",

@@ -51,8 +51,11 @@ static int store_addresses(struct sql *sql, enum nic_event event, const struct i
 {
     const struct device_set *devices = &instance->expanded.devices;
     struct nic_request *nics = arena_alloc(arena, (devices->count + 1) * sizeof *nics);
-    struct instance_nics record = {
-        .id = instance->id, .member = instance->member, .name = instance->name, .nics = nics};
+    struct instance_nics record = {.id = instance->id,
+                                   .project = instance->project_id,
+                                   .member = instance->member,
+                                   .name = instance->name,
+                                   .nics = nics};
     for (size_t i = 0; i < devices->count; i++) {
         struct device_settings *device = &devices->items[i];
         struct nic_request *nic = &nics[record.nic_count];
@@ -270,14 +273,14 @@ int instance_nics_prepare_start(const struct instance *instance, struct error *e
 
 /* ---- DNS names ---- */
 
-/* Checks against the instances of the same name, in other projects, on the same member. The plus sign keeps SQLite
- * from searching by member instead of by name. */
+/* Checks against the project's instances on the same member whose names differ only in case. The plus signs make SQLite
+ * search by name. */
 static int check_namesakes(struct sql *sql, const struct instance *who, const struct device_set *before,
                            const struct device_set *devices, struct arena *arena, struct error *err)
 {
     struct sql_stmt *rows = sql_query(sql,
                                       "SELECT id FROM instances WHERE name = ?1 COLLATE NOCASE AND +node_id = ?2"
-                                      " AND NOT (name = ?1 AND project_id = ?3) AND id <> ?4",
+                                      " AND +project_id = ?3 AND name <> ?1 AND id <> ?4",
                                       "siii", who->name, (int64_t)who->member, who->project_id, who->id);
     int64_t *ids = NULL;
     size_t count = 0;

@@ -100,8 +100,8 @@ int instance_check_new_addresses(struct sql *sql, const struct instance *who, co
 int instances_check_shared_addresses(const struct instance *before, const struct instance *after, size_t count,
                                      struct arena *arena, struct error *err);
 
-/* Call before a placement. Sets name_taken of a member if one of the instance's networks there has an instance of the
- * same name in another project. Uses the ID, project, name and expanded devices of `who`. */
+/* Call before a placement. Sets name_taken of a member if one of the instance's networks there has an instance with
+ * its DNS name. Uses the ID, project, name and expanded devices of `who`. */
 int instance_avoid_namesakes(struct sql *sql, const struct instance *who, struct placement_query *query,
                              struct arena *arena, struct error *err);
 

@@ -59,6 +59,12 @@ struct address_row {
     const char *options; /* NULL unless it was read; only the NICs of OVN networks have the column */
 };
 
+/* On an overlay, the name of an instance outside the default project begins with the project's ID. */
+static const char *instance_name(const struct address_row *row)
+{
+    return strchr(row->name, '_') != NULL ? strchr(row->name, '_') + 1 : row->name;
+}
+
 struct address_rows {
     struct address_row *items;
     size_t count;
@@ -327,7 +333,7 @@ static int check_conflicts(struct sql *sql, const struct address_space *space, c
         }
         if (holder != NOBODY && checks[i].what == NULL) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "Instance DNS name \"%s\" already used on network",
-                             row->name);
+                             instance_name(row));
         }
         if (holder != NOBODY) {
             return error_set(err, STATUS_INVALID_ARGUMENT, "%s address \"%s\" %s", checks[i].what, checks[i].shown,
@@ -428,6 +434,9 @@ static int store_nic(struct sql *sql, const struct instance_nics *instance, cons
     row.device = nic->device->name;
     row.location = (int64_t)instance->member;
     row.name = lower_case(instance->name, arena);
+    if (!space.is_ovn && instance->project != HOST_NETWORKS_PROJECT_ID) { /* OVN has one set of names for a network */
+        row.name = arena_printf(arena, "%lld_%s", (long long)instance->project, row.name);
+    }
     row.hwaddr = lower_case(nic->hwaddr, arena);
     row.fixed_ipv4 = canonical_option(settings_get(options, "ipv4.address"), arena);
     row.fixed_ipv6 = canonical_option(settings_get(options, "ipv6.address"), arena);
@@ -541,7 +550,7 @@ static int release_invalid_addresses(struct sql *sql, const struct address_space
         const struct address_row old = *row;
         if (check_fixed_address(space, row->fixed_ipv4, err) != STATUS_OK ||
             check_fixed_address(space, row->fixed_ipv6, err) != STATUS_OK) {
-            return error_prefix(err, "Instance \"%s\"", row->name);
+            return error_prefix(err, "Instance \"%s\"", instance_name(row));
         }
         derive_addresses(space, row, arena);
         if ((row->ipv4 != old.ipv4 || !str_eq(row->ipv6, old.ipv6)) && write_row(sql, 0, row, err) != STATUS_OK) {

@@ -14,7 +14,7 @@ struct nic_request {
     const char *hwaddr;
 };
 struct instance_nics {
-    int64_t id;
+    int64_t id, project;
     uint64_t member;
     const char *name;
     const struct nic_request *nics;

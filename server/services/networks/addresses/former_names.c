@@ -6,13 +6,14 @@
 #include "proto/core/time_units.h"
 #include "server/services/networks/read/nic_networks.h"
 
-/* A project's own networks are not shared, so only those of `default` have reservations. */
+/* A project's own networks are not shared, so only the OVN networks of `default` have reservations. */
 static int reserve_in(struct sql *sql, int64_t network, int64_t project, const char *name, struct error *err)
 {
     if (sql_exec(sql, err,
                  "INSERT OR REPLACE INTO networks_former_names (network_id, project_id, name, released_date)"
-                 " SELECT id, ?2, ?3, ?4 FROM networks WHERE id = ?1 AND project_id = ?5",
-                 "iisii", network, project, name, time_unix_ns(), (int64_t)HOST_NETWORKS_PROJECT_ID) != STATUS_OK) {
+                 " SELECT id, ?2, ?3, ?4 FROM networks WHERE id = ?1 AND project_id = ?5 AND type = ?6",
+                 "iisiii", network, project, name, time_unix_ns(), (int64_t)HOST_NETWORKS_PROJECT_ID,
+                 (int64_t)NETWORK_OVN) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err,
@@ -54,8 +55,7 @@ static int check_nic(struct sql *sql, int64_t project, const char *name, const s
     if (networks_load_for_nic(sql, project, nic, &network, &arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (network.driver == NULL || !network.driver->manages_addresses ||
-        str_eq(network_setting(&network.config, "dns.mode"), "none")) {
+    if (network.driver == NULL || !network.driver->logical) {
         return STATUS_OK;
     }
     const int status = sql_get_int(sql, &reservations, err,

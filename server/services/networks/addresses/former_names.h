@@ -1,4 +1,4 @@
-/* Projects that share a network also share its DNS names. When an instance gives up its name there, the name stays
+/* Projects that share an OVN network also share its DNS names. When an instance gives up its name there, the name stays
  * reserved for its project for a while, so that a tenant of another project can neither receive the traffic for that
  * name nor prevent the instance's replacement. Administrators may assign any name. All functions run inside a
  * transaction. */

@@ -63,8 +63,8 @@ def names_on_a_bridge(cluster):
     member.rest.post(f"{zone}/records", {"name": "gw", "entries": [{"type": "DNAME", "value": "example.org."}]})
     create_bridge(cluster, {"dns.mode": "none", "dns.zone.forward": "faults.test", "maas.subnet.ipv4": "old"})
     member.rest.post("/1.0/projects", {"name": "names", "config": {"features.profiles": "false"}})
-    for project in ("default", "names"):
-        create(member, "twin", {"network": "names0"}, project)
+    for name in ("twin", "Twin"):
+        create(member, name, {"network": "names0"}, "names")
     member.covey("network", "unset", "names0", "dns.mode")
     member.covey("config", "set", f"core.dns_address={member.host}:8853")
     member.admin("sql", "global", "INSERT INTO maas_inactive_keys SELECT id, 'maas.subnet.ipv4' FROM networks"
@@ -78,5 +78,5 @@ def names_on_a_bridge(cluster):
     yield
     member.covey("config", "unset", "core.dns_address")
     member.rest.delete("/1.0/projects/names?force=1")
-    for path in ("/1.0/instances/twin", "/1.0/networks/names0", zone):
+    for path in ("/1.0/networks/names0", zone):
         member.rest.delete(path)
