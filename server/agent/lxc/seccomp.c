@@ -132,8 +132,8 @@ static bool is_under_quota(const InstanceSpec *spec, const char *driver)
     return found;
 }
 
-/* ENOTTY is the answer of other file systems, after which programs create a directory. The kernel ignores the upper half
- * of the request's number. This also applies without a btrfs disk, because one can be attached later. */
+/* ENOTTY is the answer of other file systems, after which programs create a directory. The kernel ignores the upper
+ * half of the request's number. This also applies without a btrfs disk, because one can be attached later. */
 static void deny_subvolumes(struct buf *lines)
 {
     static const unsigned requests[] = {BTRFS_IOC_SUBVOL_CREATE, BTRFS_IOC_SUBVOL_CREATE_V2, BTRFS_IOC_SNAP_CREATE,

@@ -7,9 +7,10 @@
 
 #include "settings.h"
 
-/* A query of the IDs of the projects whose disk quotas are strict. */
+/* A query of the IDs of the projects whose disk quotas are strict. The exclusion of a pool is no quota. */
 #define STRICT_QUOTA_PROJECTS                                                                                          \
-    "SELECT project_id FROM projects_config l WHERE key GLOB 'limits.disk*' AND (EXISTS (SELECT 1"                     \
+    "SELECT project_id FROM projects_config l WHERE (key = 'limits.disk'"                                              \
+    " OR (key GLOB 'limits.disk.pool.*' AND value <> '0')) AND (EXISTS (SELECT 1"                                      \
     " FROM projects_config WHERE project_id = l.project_id AND key = 'restricted'"                                     \
     " AND lower(value) IN ('true', 'yes', '1', 'on'))"                                                                 \
     " OR EXISTS (SELECT 1 FROM certificates_projects WHERE project_id = l.project_id)"                                 \

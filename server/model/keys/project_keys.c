@@ -146,7 +146,7 @@ static const struct config_key rows[] = {
     {"limits.cpu", &uint32, NULL, KEY_LIVE, "Maximum sum of the instances' `limits.cpu`, which each must then have."},
     {"limits.disk", &byte_size, NULL, KEY_LIVE,
      "Maximum sum of the sizes of root disks and custom volumes, which each must then have. Images must fit into the "
-     "remainder."},
+     "remainder. With tenants, snapshots, replicas and backups on members count too."},
     {"limits.disk.pool.*", &byte_size, NULL, KEY_LIVE,
      "Maximum sum of the sizes of root disks and custom volumes in the named storage pool, which each must then have. "
      "`0` keeps the project out of the pool."},

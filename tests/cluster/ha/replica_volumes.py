@@ -6,7 +6,7 @@ import os
 
 import leftovers
 from background import speed_up
-from harness import Cluster, execute, main, refused, test, volumes_in, wait_until
+from harness import Cluster, certificate_body, client_certificate, execute, main, refused, test, volumes_in, wait_until
 
 MIB = 1 << 20
 FAST = "/1.0/storage-pools/fast/volumes/custom"
@@ -158,6 +158,16 @@ def update_during_a_move(member, target):
         move.result()
 
 
+def lost_copies_count_for_tenants(member):
+    """The root and the volume `data` have 60 MiB each."""
+    rest = member.rest
+    rest.post("/1.0/certificates", {"type": "client", "name": "tenant", "restricted": True, "projects": ["default"],
+                                    "certificate": certificate_body(client_certificate("tenant"))})
+    assert rest.get("/1.0/projects/default/state")["resources"]["disk-lost"]["Usage"] >= 120 * MIB
+    tenant, = [one for one in rest.get("/1.0/certificates?recursion=1") if one["name"] == "tenant"]
+    rest.delete(f"/1.0/certificates/{tenant['fingerprint']}")
+
+
 def attached_volume_counts(member, home):
     """The volume data-lost counts toward the quota while another instance attaches it, also through a profile."""
     rest, url = member.rest, "/1.0/instances/reader"
@@ -184,9 +194,10 @@ def attached_volume_counts(member, home):
         assert disk_usage(member) == used
     rest.post(*guest)
     assert disk_usage(member) == used + 60 * MIB
-    member.covey("project", "unset", "default", "limits.disk")
     for path in (url, f"{url}?project=guest"):
         rest.delete(path)
+    lost_copies_count_for_tenants(member)
+    member.covey("project", "unset", "default", "limits.disk")
 
 
 def await_advice(member, text):

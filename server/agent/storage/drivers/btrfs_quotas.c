@@ -19,7 +19,7 @@
 
 enum { WATCH_INTERVAL_MS = 5000, ATTRIBUTE_BYTES_MAX = 64 };
 
-/* With a volume's ID, this names the quota group of level 1 that it shares with its nested subvolumes, if it has one. */
+/* With a volume's ID, this names the quota group of level 1 that it shares with its nested subvolumes, if any. */
 constexpr uint64_t SHARED_GROUP = UINT64_C(1) << 48;
 
 static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
@@ -181,7 +181,7 @@ void btrfs__repair_quotas(const char *folder, bool only_with_limits)
 /* ---- nested subvolumes ----
  * Each has a quota group of its own, so the volume's limit does not apply to it. */
 
-/* Calls `visit` for the subvolume `top` and those in it, until one returns false. Returns whether all have succeeded. */
+/* Calls `visit` for the subvolume `top` and those in it, until one returns false. Returns whether all succeeded. */
 static bool visit_subvolumes(int fd, uint64_t top, bool (*visit)(int fd, uint64_t id, void *ud), void *ud)
 {
     struct btrfs_util_subvolume_iterator *list = NULL;
