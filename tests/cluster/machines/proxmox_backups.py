@@ -103,7 +103,8 @@ def assert_says(said, *texts):
 
 def wait_until_empty(member):
     def is_empty():
-        places = ["backups", "storage-pools/default/containers", "storage-pools/default/custom"]
+        pools = os.listdir(f"{member.dir}/storage-pools")
+        places = ["backups", *(f"storage-pools/{pool}/{kind}" for pool in pools for kind in ("containers", "custom"))]
         return not (any(volumes_in(f"{member.dir}/{place}") for place in places)
                     or member.rest.get("/1.0/instances?all-projects=true") or member.rest.get(VOLUMES))
     wait_until(is_empty, 60, "the removal of all instances, volumes and uploads")
@@ -259,7 +260,8 @@ def import_proxmox_obeys_the_project():
     member = Cluster(1)[1]
     machines.allow_emulation(member)
     covey(member, "project", "create", "tenant", "-c", "restricted=true", "-c", "limits.disk=4MiB")
-    covey(member, "profile", "device", "add", "default", "root", "disk", "path=/", "pool=default", "size=1MiB",
+    covey(member, "storage", "create", "sized", "btrfs", "size=256MiB")
+    covey(member, "profile", "device", "add", "default", "root", "disk", "path=/", "pool=sized", "size=1MiB",
           "--project", "tenant")
     tenant = grants.holder(member, "tenant", None, ("tenant",)).client(member)
 
