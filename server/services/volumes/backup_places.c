@@ -24,7 +24,7 @@ int backup_place_load(struct sql *sql, struct backup_place_key key, struct arena
     return sql_done(row, err);
 }
 
-/* Counts the replicas of volumes and snapshots that the backup's set leaves out. That of a volume stands only for it. */
+/* Counts the replicas of volumes and snapshots that the backup's set leaves out. A volume's stands only for it. */
 static int count_omitted(struct sql *sql, const struct backup *row, int64_t *count, struct error *err)
 {
     if (row->instance == 0) {
