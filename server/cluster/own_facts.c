@@ -65,7 +65,7 @@ static struct host_facts *collect(const struct pass *pass, struct arena *arena)
         return NULL;
     }
     for (size_t i = 0; !pass->reads_interfaces && i < pass->before->count; i++) {
-        if (pass->before->items[i].kind == SOURCE_INTERFACE) {
+        if (pass->before->items[i].kind == SOURCE_INTERFACE || pass->before->items[i].kind == SOURCE_OWN_ADDRESS) {
             add_fact(&list, pass->before->items[i], arena);
         }
     }

@@ -193,6 +193,7 @@ void devices__restore(struct host *host, const char *key, int64_t pid)
         log_warn("host.devices", "instance=%s text=\"%s\"", key, err.text);
         attach_remaining(&owner, json_object_get(record, "started"), present, wanted);
     }
+    nics__adopt(&owner, present);
     json_object_set_new(record, "now", present);
     device_record__note_missing(record, wanted);
     json_object_set_new(record, "pid", json_integer(pid));
@@ -277,6 +278,7 @@ void devices__resume(struct host *host, const char *key, void (*rebooted)(struct
         if (json_object_get(record, "next") != NULL) {
             roll_back_change(&owner, record);
         }
+        nics__adopt(&owner, json_object_get(record, "now"));
         json_array_foreach(json_object_get(record, "now"), i, part)
         {
             const struct part_kind *kind = parts__kind(part);

@@ -3,6 +3,7 @@
 
 #include "devices.h"
 #include "node_search.h"
+#include "server/agent/network/firewall/inbound.h"
 #include "server/agent/network/host_use.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/kernel_modules.h"
@@ -13,7 +14,9 @@
 #include "server/agent/system/tools.h"
 #include <arpa/inet.h>
 #include <errno.h>
+#include <ifaddrs.h>
 #include <linux/rtnetlink.h>
+#include <netdb.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -92,6 +95,33 @@ static int dump_links(struct buf *answers, struct error *err)
     return status;
 }
 
+/* Isolated projects do not reach these. Those of managed bridges are left out, because each member knows them. */
+static int add_own_addresses(struct host_fact_list *list, struct arena *arena, struct error *err)
+{
+    struct ifaddrs *entries = NULL;
+    if (getifaddrs(&entries) != 0) {
+        return error_errno(err, errno, "Failed to read the host's addresses");
+    }
+    for (const struct ifaddrs *entry = entries; entry != NULL; entry = entry->ifa_next) {
+        const int family = entry->ifa_addr != NULL ? entry->ifa_addr->sa_family : AF_UNSPEC;
+        char text[NI_MAXHOST];
+        struct subnet address;
+        if ((family != AF_INET && family != AF_INET6) ||
+            getnameinfo(entry->ifa_addr, sizeof(struct sockaddr_in6), text, sizeof text, NULL, 0, NI_NUMERICHOST) !=
+                0 ||
+            address_parse(text, &address) != 0 || subnet_is_link_local(&address)) {
+            continue;
+        }
+        const int64_t group = sysfs_number("", 0, "/sys/class/net/%s/netdev_group", entry->ifa_name);
+        if (group != GROUP_BRIDGE && group != GROUP_EXEMPTING_BRIDGE) {
+            add_name(list, text, TRAIT_PRESENT, arena);
+            list->items[list->count - 1].kind = SOURCE_OWN_ADDRESS;
+        }
+    }
+    freeifaddrs(entries);
+    return STATUS_OK;
+}
+
 int host_sources_list_interfaces(struct host_fact_list *list, struct arena *arena, struct error *err)
 {
     struct buf answers = {0};
@@ -110,7 +140,7 @@ int host_sources_list_interfaces(struct host_fact_list *list, struct arena *aren
     if (status == STATUS_OK && list->count > first) {
         host_use_mark_vital(list->items + first, list->count - first, ERROR_IGNORED); /* a start checks again */
     }
-    return status;
+    return status == STATUS_OK ? add_own_addresses(list, arena, err) : status;
 }
 
 void host_sources_watch(struct host *host, void (*changed)(bool is_urgent))

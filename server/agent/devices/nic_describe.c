@@ -7,6 +7,7 @@
 #include "nic_parents.h"
 #include "nic_script.h"
 #include "server/agent/network/firewall/nic_acls.h"
+#include "server/agent/network/network_subnets.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/sysfs.h"
@@ -329,10 +330,38 @@ static int add_script(const struct device_view *view, const struct device *devic
     return status;
 }
 
-/* Filters and NAT proxies need the NIC's addresses. Returns a copy of the device with the missing ones added by its
+/* A NIC that has been attached since before its project was isolated waits for the next start. */
+static bool is_isolated(const struct device_view *view, const struct device *device, const char *network,
+                        struct network_subnets *out)
+{
+    const json_t *now = devices__now(view, device->name, nic_part.name);
+    const bool waits = str_eq(part_text(now, "network"), network) && json_object_get(now, "isolation") == NULL;
+    return view->spec->isolated && !waits && networks__subnets(view->host, network, view->arena, out) &&
+           (out->subnets[0].family != 0 || out->subnets[1].family != 0);
+}
+
+static int add_isolation(const struct device_view *view, const struct device *device, json_t *part, struct error *err)
+{
+    static const char *const keys[] = {"ipv4.routes", "ipv6.routes", "ipv4.routes.external", "ipv6.routes.external"};
+    const char *routes = "";
+    if (!nic_name_plain(part_text(part, "host_name")) || !device_is_mac(part_text(part, "hwaddr"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "Failed to start device \"%s\": An isolated NIC needs a valid hwaddr, and a host_name of "
+                         "letters, digits, \"_\", \".\" and \"-\"",
+                         device->name);
+    }
+    for (size_t i = 0; i < countof(keys); i++) {
+        const char *value = device_get(device, keys[i]);
+        routes = value != NULL ? arena_printf(view->arena, "%s%s,", routes, value) : routes;
+    }
+    json_object_set_new(part, "isolation", json_pack("{s:s}", "routes", routes));
+    return STATUS_OK;
+}
+
+/* Filters, NAT proxies and the isolation on a standard bridge need the NIC's addresses. Returns a copy of the device with the missing ones added by its
  * network, or NULL with an error. */
 static const struct device *with_addresses(const struct device_view *view, const struct device *device,
-                                           const char *network, const char *hwaddr, struct error *err)
+                                           const char *network, const char *hwaddr, bool reserves, struct error *err)
 {
     static const char *const families[][2] = {{"security.ipv4_filtering", "ipv4.address"},
                                               {"security.ipv6_filtering", "ipv6.address"}};
@@ -348,8 +377,8 @@ static const struct device *with_addresses(const struct device_view *view, const
     *whole = (struct device){device->name, options, 0};
     for (size_t i = 0; i < 2; i++) {
         char *address = NULL;
-        if (device_get(device, families[i][1]) != NULL ||
-            (!devices__flag(device, families[i][0], false) && !nat_targets__needs_address(view, device, i == 1))) {
+        if (device_get(device, families[i][1]) != NULL || (!reserves && !devices__flag(device, families[i][0], false) &&
+                                                           !nat_targets__needs_address(view, device, i == 1))) {
             continue;
         }
         if (networks__find_address(view->host, &wish, i == 1, view->arena, &address, err) != STATUS_OK) {
@@ -455,7 +484,10 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     devices__decide(view, device->name, "host_name", on_host ? host_name : at.parent);
     const bool bridged = str_eq(at.kind, "bridged"); /* A managed bridge may also be named as `parent`. */
     const struct device *configured = device;
-    if (bridged && (device = with_addresses(view, device, at.parent, hwaddr, err)) == NULL) {
+    struct network_subnets network;
+    const bool isolated = bridged && is_isolated(view, device, at.parent, &network);
+    if (bridged &&
+        (device = with_addresses(view, device, at.parent, hwaddr, isolated && !network.is_overlay, err)) == NULL) {
         return (int)err->code;
     }
     const char *ipv4 = device_get(device, "ipv4.address"), *ipv6 = device_get(device, "ipv6.address");
@@ -478,6 +510,7 @@ int nics__describe(struct device_view *view, const struct device *device, struct
     nic_parents__add_altnames(view, part);
     mark_nat_targets(view, configured, part);
     if (nic_addresses__check_fixed(view, configured, part, err) != STATUS_OK ||
+        (isolated && add_isolation(view, device, part, err) != STATUS_OK) ||
         add_acls(view, device, part, err) != STATUS_OK ||
         complete_for_type(view, device, &at, part, err) != STATUS_OK) {
         return (int)err->code;

@@ -5,6 +5,7 @@
 #include "nic_script.h"
 #include "proto/core/program.h"
 #include "server/agent/network/firewall/nic_acls.h"
+#include "server/agent/network/isolation/isolation.h"
 #include "server/agent/network/networks.h"
 #include "server/agent/system/host_context.h"
 #include "server/agent/system/link.h"
@@ -166,13 +167,42 @@ void nics__explain(const struct host *host, const char *key, const json_t *parts
     }
 }
 
-/* ---- ACLs ---- */
+/* ---- ACLs and isolation ---- */
 
-/* Prepares what the script loads. Without ACLs, it removes those that the NIC or another of this name had. */
-static int set_acls(const struct part_owner *owner, const json_t *nic, struct error *err)
+static int set_port(const struct part_owner *owner, const json_t *nic, struct error *err)
+{
+    const struct bridge_nic port = {.key = owner->key,
+                                    .port = part_text(nic, "host_name"),
+                                    .network = part_text(nic, "network"),
+                                    .hwaddr = part_text(nic, "hwaddr"),
+                                    .ipv4 = part_text(nic, "ipv4"),
+                                    .ipv6 = part_text(nic, "ipv6"),
+                                    .routes = part_text(json_object_get(nic, "isolation"), "routes"),
+                                    .confined = json_object_get(nic, "isolation") != NULL};
+    return *port.network != '\0' && nic_name_plain(port.port) && device_is_mac(port.hwaddr)
+               ? isolation__set_port(owner->host, &port, err)
+               : STATUS_OK;
+}
+
+void nics__adopt(const struct part_owner *owner, const json_t *parts)
+{
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const json_t *part = json_array_get(parts, i);
+        struct error err = ERROR_INIT;
+        if (parts__kind(part) == &nic_part && set_port(owner, part, &err) != STATUS_OK) {
+            log_warn("host.nics", "instance=%s text=\"%s\"", owner->key, err.text);
+        }
+    }
+}
+
+/* Isolates the port, and prepares the ACLs that the script loads. Without ACLs, it removes those that the NIC or another of this name had. */
+static int set_rules(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     const json_t *options = json_object_get(nic, "acls");
     const char *interface = part_text(nic, "host_name");
+    if (set_port(owner, nic, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     if (options != NULL) {
         return nic_acls__set(owner->host, interface, part_text(nic, "parent"), options, err);
     }
@@ -180,12 +210,15 @@ static int set_acls(const struct part_owner *owner, const json_t *nic, struct er
 }
 
 /* Call after the interface is gone. The part of a start may be older than the NIC's ACLs, so it is not consulted. */
-static void remove_acls(const struct part_owner *owner, const json_t *nic)
+static void remove_rules(const struct part_owner *owner, const json_t *nic)
 {
     const char *interface = part_text(nic, "host_name");
     struct error err = ERROR_INIT;
-    if (*interface != '\0' && !tool__interface(interface) &&
-        nic_acls__remove(owner->host, interface, &err) != STATUS_OK) {
+    if (*interface == '\0' || tool__interface(interface)) {
+        return;
+    }
+    isolation__remove_port(owner->host, owner->key, interface);
+    if (nic_acls__remove(owner->host, interface, &err) != STATUS_OK) {
         log_warn("host.nics", "interface=%s text=\"%s\"", interface, err.text);
     }
 }
@@ -500,7 +533,7 @@ static void remove_tap(const struct part_owner *owner, const json_t *nic)
 {
     run_down(nic);
     link__delete(part_text(nic, "host_name"), ERROR_IGNORED); /* it may have been deleted by hand */
-    remove_acls(owner, nic);
+    remove_rules(owner, nic);
     restore_link(owner, nic);
 }
 
@@ -510,7 +543,7 @@ static int create_tap(const struct part_owner *owner, const json_t *nic, struct 
         restore_link(owner, nic);
         return (int)err->code;
     }
-    if (set_acls(owner, nic, err) != STATUS_OK || run_script(part_text(nic, "up"), err) != STATUS_OK ||
+    if (set_rules(owner, nic, err) != STATUS_OK || run_script(part_text(nic, "up"), err) != STATUS_OK ||
         register_with_dhcp(owner, nic, err) != STATUS_OK) {
         remove_tap(owner, nic);
         return (int)err->code;
@@ -523,7 +556,7 @@ static int prepare_nic(const struct part_owner *owner, const json_t *nic, struct
     if (taps__is_tap(nic)) {
         return create_tap(owner, nic, err);
     }
-    if (remember_link(owner, nic, err) != STATUS_OK || set_acls(owner, nic, err) != STATUS_OK ||
+    if (remember_link(owner, nic, err) != STATUS_OK || set_rules(owner, nic, err) != STATUS_OK ||
         register_with_dhcp(owner, nic, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -544,7 +577,7 @@ static int attach_nic(const struct part_owner *owner, const json_t *nic, struct 
         open_network(owner, &fd, network, err) != STATUS_OK) {
         return (int)err->code;
     }
-    int status = set_acls(owner, nic, err);
+    int status = set_rules(owner, nic, err);
     if (status == STATUS_OK) {
         status = register_with_dhcp(owner, nic, err);
     }
@@ -564,7 +597,7 @@ static int attach_nic(const struct part_owner *owner, const json_t *nic, struct 
         }
     }
     if (status != STATUS_OK) {
-        remove_acls(owner, nic);
+        remove_rules(owner, nic);
         restore_link(owner, nic);
         drop_network(owner, nic);
         networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
@@ -587,7 +620,7 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
     }
     int status = remove_link(nic, network, err);
     if (status == STATUS_OK) {
-        remove_acls(owner, nic);
+        remove_rules(owner, nic);
         restore_link(owner, nic);
         drop_network(owner, nic);
         networks__forget_nic(owner->host, owner->key, part_text(nic, "device"));
@@ -599,8 +632,8 @@ static int detach_nic(const struct part_owner *owner, const json_t *nic, struct 
 json_t *nics__identity(const json_t *nic)
 {
     static const char *const free_keys[] = {
-        "up",       "down",         "ipv4", "ipv6",     "probed",   "mtu_inherited", "first_name",
-        "released", "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames",      "port_mtu"};
+        "up",           "down", "ipv4",     "ipv6",     "probed",   "mtu_inherited", "first_name", "released",
+        "disconnected", "acls", "nat_ipv4", "nat_ipv6", "altnames", "port_mtu",      "isolation"};
     json_t *copy = json_copy((json_t *)nic);
     for (size_t i = 0; i < countof(free_keys); i++) {
         json_object_del(copy, free_keys[i]);
@@ -643,8 +676,8 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
     }
     /* ACLs that the NIC loses are removed last, so that a change that fails opens no gap. */
     const bool has_acls = json_object_get(to, "acls") != NULL;
-    if (has_acls && set_acls(owner, to, err) != STATUS_OK) {
-        set_acls(owner, from, ERROR_IGNORED);
+    if (has_acls && set_rules(owner, to, err) != STATUS_OK) {
+        set_rules(owner, from, ERROR_IGNORED);
         return (int)err->code;
     }
     int status = switch_scripts(from, to, err);
@@ -652,11 +685,11 @@ static int change_nic(const struct part_owner *owner, const json_t *from, const 
         status = register_with_dhcp(owner, to, err);
     }
     if (status == STATUS_OK && !has_acls) {
-        status = set_acls(owner, to, err);
+        status = set_rules(owner, to, err);
     }
     if (status != STATUS_OK) {
         const json_t *failed = to, *earlier = from;
-        set_acls(owner, earlier, ERROR_IGNORED);
+        set_rules(owner, earlier, ERROR_IGNORED);
         switch_scripts(failed, earlier, ERROR_IGNORED);
         register_with_dhcp(owner, from, ERROR_IGNORED);
     }
@@ -677,7 +710,7 @@ static void clean_up_nic(const struct part_owner *owner, const json_t *nic)
         TOOL(ERROR_IGNORED, "ip", "link", "del", "dev", part_text(nic, "host_name"));
     }
     run_down(nic);
-    remove_acls(owner, nic);
+    remove_rules(owner, nic);
     if (is_physical(nic) && json_object_get(nic, "released") == NULL) {
         return_physical(owner, nic);
     }

@@ -3,6 +3,7 @@
 
 #include "device_parts.h"
 #include "server/agent/network/firewall/inbound.h"
+#include "server/agent/network/isolation/isolation.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/conditions.h"
 
@@ -59,7 +60,21 @@ static const char *take_exempt_ports(const struct host *host, const char *key, j
     return found;
 }
 
-static void check_instance(const struct host *host, const InstanceStatus *instance, json_t *exempt,
+/* Returns the network of a NIC that is not isolated although its project is, or NULL. */
+static const char *find_waiting_nic(struct host *host, const char *key, struct arena *arena)
+{
+    json_auto_t *record = device_record__read(host, key);
+    const json_t *parts = json_object_get(record, "now");
+    for (size_t i = 0; i < json_array_size(parts); i++) {
+        const json_t *part = json_array_get(parts, i);
+        if (parts__kind(part) == &nic_part && isolation__is_waiting(host, part_text(part, "host_name"))) {
+            return arena_strdup(arena, part_text(part, "network"));
+        }
+    }
+    return NULL;
+}
+
+static void check_instance(struct host *host, const InstanceStatus *instance, json_t *exempt,
                            struct outdated_list *findings)
 {
     AUTO(free_memory) char *key = instances__key(instance->project, instance->name);
@@ -79,6 +94,15 @@ static void check_instance(const struct host *host, const InstanceStatus *instan
         condition.cause = arena_printf(&findings->arena,
                                        "Until its next start, computers with a route to network %s reach all its "
                                        "ports, and afterwards only exposed ones.",
+                                       network);
+        add_finding(findings, condition);
+    }
+    network = find_waiting_nic(host, key, &findings->arena);
+    if (network != NULL) {
+        condition.part = "isolation";
+        condition.cause = arena_printf(&findings->arena,
+                                       "Until its next start, it can use any address in network %s, and reach other "
+                                       "projects and the members, although its project is restricted.",
                                        network);
         add_finding(findings, condition);
     }

@@ -51,6 +51,7 @@ int moved_leases__adopt(struct host *host, const char *network, const char *hwad
     }
     if (status == STATUS_OK && bridge != NULL) {
         dns__renew(bridge, hwaddr, address);
+        dns__await_idle(dns__pid(bridge));
     }
     pthread_mutex_unlock(&host->networks->lock);
     return status;

@@ -5,6 +5,7 @@
  * after another program has changed any. */
 #include "server/agent/network/firewall/firewall.h"
 #include "server/agent/network/firewall/nic_acls.h"
+#include "server/agent/network/isolation/isolation.h"
 #include "server/agent/network/ovn/ovn_private.h"
 
 #include "server/agent/system/netlink.h"
@@ -148,6 +149,7 @@ int64_t repair__run(struct host *host, bool *restored)
         if (repair->nics_due || repair->nic_acls_failed) {
             nic_acls__refresh(host, true, &err);
         }
+        isolation__repair(all, repair->nics_due);
         struct host_links *links = all->all != NULL ? read_changed_links(repair) : NULL;
         if (all->all != NULL) {
             verify_firewalls(all);
@@ -161,6 +163,8 @@ int64_t repair__run(struct host *host, bool *restored)
     }
     if (atomic_exchange(&repair->nic_acls_due, false)) {
         nic_acls__refresh(host, false, &err);
+        isolation__follow_networks(all);
+        isolation__apply(all, &err);
     }
     failover__update(all);
     const int64_t left_ms = repair->due_ms - time_mono_ms();

@@ -28,6 +28,7 @@ static void describe(const struct network *network, struct arena *arena, struct 
         out->gateways[i] = arena_strdup(arena, i == 0 && gateway != NULL ? gateway : text);
         out->nameserver = *out->nameserver != '\0' ? out->nameserver : arena_strdup(arena, text);
     }
+    out->is_overlay = network->driver->spans_cluster;
     if (network__get(network, "ipv4.dhcp.routes") != NULL) {
         out->routes = arena_strdup(arena, network__get(network, "ipv4.dhcp.routes"));
     }

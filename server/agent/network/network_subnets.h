@@ -14,6 +14,7 @@ struct network_subnets {
     const char *gateways[2];
     const char *nameserver, *domains; /* both are separated by commas */
     const char *routes;               /* ipv4.dhcp.routes, or NULL */
+    bool is_overlay;
 };
 
 /* Returns false if the host has no such network, or the network manages no addresses. */

@@ -1,6 +1,7 @@
 /* Managed networks of this host: what each is to be stands in a record (<state>/networks/<name>/network.json), written before the first tool runs and
  * removed after the last, so that whatever an interrupted change left is finished or removed by the next one. They are restored at the daemon's start
  * and left alone at its stop. A thread starts DHCP servers that ended by themselves again. Any thread; changes go one at a time and block on tools. */
+#include "server/agent/network/isolation/isolation.h"
 #include "server/agent/network/firewall/firewall.h"
 #include "server/agent/network/backends/backend_probes.h"
 #include "interface_users.h"
@@ -513,6 +514,7 @@ int networks__start(struct host *host, struct error *err)
     if (dir)
         closedir(dir);
     free(path);
+    isolation__open(all, host->state_dir);
     if (!rc)
         rc = backends__start(all, err);
     if (!rc && pthread_create(&all->watcher, NULL, watcher_main, host) != 0)
@@ -535,6 +537,7 @@ void host_networks_down(struct host *host)
             log_warn("network.down", "network=%s text=\"%s\"", network->name, err.text);
     }
     host->networks->down = true;
+    isolation__apply(host->networks, &(struct error)ERROR_INIT); /* removes its tables */
     pthread_mutex_unlock(&host->networks->lock);
 }
 
@@ -553,6 +556,7 @@ void networks__stop(struct host *host)
         pthread_join(all->watcher, NULL);
     }
     backends__close(all);
+    isolation__close(all);
     HASH_ITER(hh, all->all, network, next)
     {
         HASH_DEL(all->all, network);

@@ -136,6 +136,18 @@ static int check_machine(struct rpc_call *call, const Covey__Internal__V1__Machi
     return machine_move__check(ud, request->description, rpc_arena(call), err);
 }
 
+static int adopt_leases(struct host *host, const Covey__Internal__V1__MachineHardware *hardware, struct arena *arena,
+                        struct error *err)
+{
+    for (size_t i = 0; i < hardware->n_leases; i++) {
+        const Covey__Internal__V1__MovedLease *lease = hardware->leases[i];
+        if (moved_leases__adopt(host, lease->network, lease->hwaddr, lease->address, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int await_machine(struct rpc_call *call, const Covey__Internal__V1__AwaitMachineRequest *request,
                          Covey__Internal__V1__StartInstanceResponse **response, struct error *err, void *ud)
 {
@@ -147,13 +159,13 @@ static int await_machine(struct rpc_call *call, const Covey__Internal__V1__Await
         return error_set(err, STATUS_INVALID_ARGUMENT, "The request has no hardware");
     }
     moved_console__expect(ud, request->move->spec);
-    int status = machine_move__receive(ud, request->move->spec, request->move->id, hardware->description,
-                                       rpc_arena(call), response, err);
-    for (size_t i = 0; i < hardware->n_leases && status == STATUS_OK; i++) {
-        const Covey__Internal__V1__MovedLease *lease = hardware->leases[i];
-        status = moved_leases__adopt(ud, lease->network, lease->hwaddr, lease->address, rpc_arena(call), err);
+    /* The filters of a NIC are set up for the address that it has leased. A fixed one can be leased only afterwards. */
+    if ((request->move->spec->isolated && adopt_leases(ud, hardware, rpc_arena(call), err) != STATUS_OK) ||
+        machine_move__receive(ud, request->move->spec, request->move->id, hardware->description, rpc_arena(call),
+                              response, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return status;
+    return adopt_leases(ud, hardware, rpc_arena(call), err);
 }
 
 /* ---- sending ---- */

@@ -137,6 +137,13 @@ bool restriction_network(const struct restrictions *restrictions, const char *na
     return list_names(only, name) || (*only == '\0' && !(managed && list_names(restrictions->lans, name)));
 }
 
+bool restriction_isolates(const struct restrictions *restrictions)
+{
+    static const char key[] = "restricted.networks.isolation";
+    return restrictions->on && !restrictions->implied &&
+           key_bool(&project_keys, key, settings_get(&restrictions->keys, key));
+}
+
 bool list_names(const char *list, const char *name)
 {
     const size_t len = strlen(name);

@@ -6,7 +6,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
-enum { WATCHES_MAX = 16 };
+enum { WATCHES_MAX = 32 };
 
 /* The main thread adds entries while the loop thread may already read them. */
 static const struct table_watch *watches[WATCHES_MAX];

@@ -106,6 +106,17 @@ static int check_addresses(const char *value, struct error *err)
     return STATUS_OK;
 }
 
+static bool is_destination(const char *item)
+{
+    struct subnet subnet;
+    return address_parse(item, &subnet) == 0 || subnet_list_valid(item, AF_INET) || subnet_list_valid(item, AF_INET6);
+}
+
+static int check_destinations(const char *value, struct error *err)
+{
+    return check_items(value, is_destination, "Must be an IP address, or a subnet without host bits:", err);
+}
+
 static const struct value_type boolean = {VALUE_BOOL, "Invalid value for a boolean"};
 static const struct value_type uint32 = {VALUE_INTEGER, "Invalid value for uint32", .max = UINT32_MAX};
 static const struct value_type byte_size = {VALUE_SIZE, "Invalid value for a size"};
@@ -115,6 +126,7 @@ static const struct value_type path_list = {VALUE_STRING, .check = check_paths};
 static const struct value_type id_range_list = {VALUE_STRING, .check = check_id_ranges};
 static const struct value_type subnet_list = {VALUE_STRING, .check = check_subnets};
 static const struct value_type address_list = {VALUE_STRING, .check = check_addresses};
+static const struct value_type destination_list = {VALUE_STRING, .check = check_destinations};
 static const struct value_type allow_or_block = {VALUE_STRING, .choices = "allow block"};
 static const struct value_type interception = {VALUE_STRING, .choices = "allow block full"};
 static const struct value_type privilege = {VALUE_STRING, .choices = "allow unprivileged isolated"};
@@ -209,6 +221,12 @@ static const struct config_key rows[] = {
     {"restricted.networks.addresses", &address_list, NULL, KEY_LIVE,
      "Comma-separated free addresses of the hosts' LAN on which the project's operators may expose its instances on an "
      "overlay. No other project can use them. Default: none."},
+    {"restricted.networks.destinations", &destination_list, NULL, KEY_LIVE,
+     "Comma-separated addresses and subnets of other projects or of the members that the project's isolated instances "
+     "may reach. Default: none."},
+    {"restricted.networks.isolation", &boolean, "true", KEY_NEXT_START,
+     "On bridges and overlays, keep instances to their own addresses, and away from other projects and the members. "
+     "Turning it off takes effect immediately."},
     {"restricted.networks.subnets", &subnet_list, NULL, KEY_LIVE,
      "Comma-separated `UPLINK:SUBNET` pairs to which the external addresses of the project's OVN networks are limited. "
      "Default: the uplink's routes."},

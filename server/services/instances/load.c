@@ -127,7 +127,8 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     spec->unpacks_alone =
         spec->quota > 0 && project_of_feature(sql, instance->project_id, "features.images") == instance->project_id;
     spec->disk_paths = restrictions.on ? arena_strdup(arena, restriction_value(&restrictions, "restricted.devices.disk.paths")) : spec->disk_paths;
-    if (networks_named_addresses(sql, &instance->expanded.devices, arena, &spec->named_addresses,
+    spec->isolated = restriction_isolates(&restrictions);
+    if (networks_named_addresses(sql, &instance->expanded.devices, spec->isolated, arena, &spec->named_addresses,
                                  &spec->n_named_addresses, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -1,5 +1,6 @@
 /* covey.v1.Networks: reading. Lists and objects are made on the member that was asked: the managed part comes from the leader (by an internal call that is
  * routed there), the interfaces from its own host. create.c and update.c change networks. Handlers run on worker threads. */
+#include "server/services/networks/addresses/isolation_policy.h"
 #include "proto/core/url.h"
 #include "proto/rpc/response_warnings.h"
 #include "proto/rpc/roles.h"
@@ -581,6 +582,7 @@ static void bind(struct daemon *daemon)
     forwards_bind();
     balancers_bind();
     peers_bind();
+    isolation_policy_bind();
     host_use_watch_members(member_addresses_list);
 }
 
@@ -590,6 +592,7 @@ static void tick(struct daemon *daemon, bool serves)
         networks_follow_late_commits();
     }
     overlays_tick(daemon, serves);
+    isolation_policy_tick(serves);
 }
 
 static const char *online_name(uint64_t id, struct arena *arena)

@@ -8,6 +8,7 @@
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/networks/addresses/assigned_addresses.h"
+#include "server/services/networks/addresses/isolated_nics.h"
 #include "server/services/networks/read/nic_networks.h"
 #include "server/services/pools/size_limits.h"
 
@@ -18,6 +19,7 @@ enum { MIB = 1 << 20, GIB = 1 << 30 };
 enum { QUOTA_SHARES_MIN = 4 }; /* snapshots and replicas need a part of the quota too */
 
 struct setup {
+    struct rpc_call *call;
     struct arena *arena;
     const struct caller *caller;
     const Covey__V1__SetUpProjectRequest *request;
@@ -192,6 +194,7 @@ static int setup_write(struct sql *sql, void *ud, struct buf *result, struct err
     set_default(&config, "restricted.networks.access", network, in->arena);
     add_nic_and_limits(in, network, &profile);
     if (projects__add(sql, in->request->name, in->request->description, &config, &id, in->arena, err) != STATUS_OK ||
+        isolated_nics_warn_grants(sql, in->call, id, &(struct settings){0}, &config, err) != STATUS_OK ||
         add_root_disk(sql, in, pool, &profile, err) != STATUS_OK ||
         store_profile(sql, in, id, &profile, err) != STATUS_OK) {
         return (int)err->code;
@@ -248,7 +251,7 @@ int projects__set_up(struct rpc_call *call, const Covey__V1__SetUpProjectRequest
 {
     static const struct change_kind kind = {
         .step = "setup", .write = setup_write, .tell = emit_created, .then = respond};
-    struct setup in = {.arena = rpc_arena(call), .caller = rpc_caller(call), .request = request};
+    struct setup in = {.call = call, .arena = rpc_arena(call), .caller = rpc_caller(call), .request = request};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -18,6 +18,7 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/networks/addresses/assigned_addresses.h"
+#include "server/services/networks/addresses/isolated_nics.h"
 #include "server/services/networks/addresses/targets.h"
 #include "server/services/networks/read/ovn_networks.h"
 
@@ -26,6 +27,7 @@
 #include <string.h>
 
 struct project_change {
+    struct rpc_call *call; /* gets the warnings of a creation or an update */
     struct arena *arena;
     const char *name, *new_name, *if_match;
     const char *description; /* NULL keeps the description */
@@ -229,7 +231,10 @@ static int create_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct project_change *in = ud;
     int64_t id = 0;
-    return projects__add(sql, in->name, in->description, &in->config, &id, in->arena, err);
+    if (projects__add(sql, in->name, in->description, &in->config, &id, in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return isolated_nics_warn_grants(sql, in->call, id, &(struct settings){0}, &in->config, err);
 }
 
 static void emit_created(struct rpc_call *call, const void *ud, const struct buf *result)
@@ -241,7 +246,8 @@ static void emit_created(struct rpc_call *call, const void *ud, const struct buf
 int projects__create(struct rpc_call *call, const Covey__V1__CreateProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
-    struct project_change in = {.arena = rpc_arena(call), .name = request->name, .description = request->description};
+    struct project_change in = {
+        .call = call, .arena = rpc_arena(call), .name = request->name, .description = request->description};
     if (admission_check_size(request->n_config, NULL, 0, 0, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -329,6 +335,7 @@ static int update_write(struct sql *sql, void *ud, struct buf *result, struct er
                         projects__feature(&after, "features.profiles", false), err) != STATUS_OK ||
         store_config(sql, id, &before, &after, err) != STATUS_OK ||
         assignment_check(sql, in->name, settings_get(&before, ASSIGNED_ADDRESSES_KEY), in->arena, err) != STATUS_OK ||
+        isolated_nics_warn_grants(sql, in->call, id, &before, &after, err) != STATUS_OK ||
         admission_check_project(sql, in->name, &before, &after, in->arena, err) != STATUS_OK ||
         (in->strict && admission_check_disk_limits(sql, in->name, &before, &after, in->arena, err) != STATUS_OK) ||
         (changes_network_rules(&before, &after) && ovn_check_project(sql, id, in->arena, err) != STATUS_OK)) {
@@ -349,7 +356,8 @@ static void emit_updated(struct rpc_call *call, const void *ud, const struct buf
 int projects__update(struct rpc_call *call, const Covey__V1__UpdateProjectRequest *request, Covey__V1__Empty **response,
                      struct error *err, void *ud)
 {
-    struct project_change in = {.arena = rpc_arena(call),
+    struct project_change in = {.call = call,
+                                .arena = rpc_arena(call),
                                 .name = request->name,
                                 .if_match = request->if_match,
                                 .merge = request->update_mask != NULL,

@@ -48,7 +48,8 @@ def check_restricted_project(member):
     member.covey("project", "create", "tenant", "-c", "restricted=true")
     fails(member, "Network not allowed in project", *add)
     assert member.rest.get("/1.0/networks?project=tenant") == []
-    member.covey("project", "set", "tenant", f"restricted.networks.access={NAME}")
+    granted = member.covey("project", "set", "tenant", f"restricted.networks.access={NAME}")
+    assert "does not isolate projects" in granted.stderr, granted
     member.covey(*add)
     fails(member, "Network not allowed in project", "project", "unset", "tenant", "restricted.networks.access")
     fails(member, '"vlan"', "profile", "device", "set", "default", "eth0", "vlan=30", "--project", "tenant")

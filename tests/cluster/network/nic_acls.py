@@ -223,7 +223,8 @@ def check_without_daemon(member, web, db):
 
 def check_restricted_project(member, web):
     """A tenant attaches the administrator's ACL, here to a hot-plugged NIC, but cannot change it."""
-    member.rest.post("/1.0/projects", {"name": "tenant", "config": {"restricted": "true", "features.images": "false"}})
+    member.rest.post("/1.0/projects", {"name": "tenant", "config": {
+        "restricted": "true", "restricted.networks.isolation": "false", "features.images": "false"}})
     root = member.rest.get("/1.0/profiles/default")["devices"]["root"]
     key = client_certificate("tenant")
     member.rest.post("/1.0/certificates", {"type": "client", "name": "tenant", "certificate": certificate_body(key),

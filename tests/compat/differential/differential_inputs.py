@@ -273,6 +273,8 @@ PROJECT = {
     "restricted.devices.disk.paths": ("/srv", "srv", "/srv,/home/a b", "/srv/, /", "/srv/..data", "/srv/../etc"),
     "restricted.images.servers": ("images.example", "a b"),
     "restricted.networks.addresses": ("192.0.2.0/24", "nowhere"),
+    "restricted.networks.destinations": ("192.0.2.1, 2001:db8::/64", "192.0.2.1/24"),
+    "restricted.networks.isolation": ("false", "some"),
     "restricted.networks.subnets": ("br0:192.0.2.0/24", "192.0.2.0/24", "br0:2001:db8::/64, br0:192.0.2.0/24",
                                     "br0:192.0.2.1/24", "br0:0.0.0.0/0"),
     "user.note": TEXT,

@@ -85,7 +85,7 @@ int inbound__prepare_bridge(const struct network *network, struct error *err)
     }
     const int64_t group = read_group(name);
     const bool is_earlier = group < GROUP_PLAIN_BRIDGE || group > GROUP_EXEMPTING_BRIDGE;
-    if (is_private(network) && is_earlier && exempt_ports(name, err) != STATUS_OK) {
+    if (is_earlier && exempt_ports(name, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (is_private(network) && (is_earlier || group == GROUP_EXEMPTING_BRIDGE) && has_exempt_port(name)) {
@@ -146,10 +146,12 @@ void inbound__add_jumps(const struct network *network, const char *family, struc
     if (!find_private_subnet(network, keys, &subnet)) {
         return;
     }
-    /* The host answers for the bridge's addresses on all its interfaces, and its DNS server knows the instances. */
+    /* The host answers for the bridge's addresses on all its interfaces, and its DNS servers know the instances. */
     subnet_text(&subnet, false, text);
-    buf_printf(input, "    %s daddr { %s%s%s } meta l4proto { tcp, udp } th dport 53 iifname != \"lo\" jump inbound\n",
-               keys->word, text, *own != '\0' ? ", " : "", own);
+    buf_printf(
+        input,
+        "    %s daddr { %s%s%s } meta l4proto { tcp, udp } th dport { 53, 1005 } iifname != \"lo\" jump inbound\n",
+        keys->word, text, *own != '\0' ? ", " : "", own);
     if (network__bool(network, keys->routing)) { /* Without routing, not even exposed ports pass. */
         subnet_network(&subnet, &subnet);
         subnet_text(&subnet, true, text);

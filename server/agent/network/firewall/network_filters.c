@@ -6,6 +6,7 @@
 #include "server/agent/network/backends/backend_probes.h"
 #include "server/agent/network/backends/conntrack.h"
 #include "server/agent/network/dhcp_reservations.h"
+#include "server/agent/network/isolation/isolation.h"
 
 #include <stdlib.h>
 
@@ -78,6 +79,12 @@ int networks__change_rules(struct host *host, const Covey__Internal__V1__Network
         const int applied = apply_changes(host, &changes, err);
         status = applied != STATUS_OK ? applied : followed != STATUS_OK ? followed : saved;
         list_udp_forwards(all, &changes, &arena, &forwards);
+    }
+    struct error isolating = ERROR_INIT;
+    if (change->rules != NULL && change->rules->isolation != NULL &&
+        isolation__set_policy(all, change->rules->isolation, &isolating) != STATUS_OK && status == STATUS_OK) {
+        *err = isolating;
+        status = (int)err->code;
     }
     if (status != STATUS_OK) {
         repair__schedule_now(all);

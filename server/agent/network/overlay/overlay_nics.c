@@ -6,6 +6,7 @@
 #include "overlay.h"
 
 #include "server/agent/network/network_names.h"
+#include "server/agent/network/isolation/isolation.h"
 #include "server/agent/system/link.h"
 
 #include <dirent.h>
@@ -343,7 +344,8 @@ static struct known_nic *take_nic(struct overlay_state *state, int64_t id)
 
 static const struct known_nic *add_nic(struct overlay_state *state, const Covey__Internal__V1__OverlayNic *given)
 {
-    struct known_nic *nic = xcalloc(1, sizeof *nic);
+    struct known_nic *nic = xcalloc(1, sizeof *nic + strlen(given->project) + 1);
+    memcpy(nic->project, given->project, strlen(given->project));
     free(take_nic(state, given->id));
     nic->id = given->id;
     nic->member = given->member;
@@ -398,6 +400,7 @@ static int change_nic(struct nic_changes *changes, int64_t id, const Covey__Inte
         add_entry(changes, nic->hwaddr, to->tunnel_address);
         add_entry(changes, nic->hwaddr, NULL);
     }
+    isolation__change_overlay_nic(changes->network, old, nic);
     free(old);
     for (size_t i = 0; i < countof(directories); i++) {
         if (update_file(changes, &directories[i], id, nic, err) != STATUS_OK) {

@@ -3,6 +3,7 @@
 
 #include "covey/internal/v1/overlay.rpc.h"
 #include "proto/rpc/rpc.h"
+#include "server/agent/network/isolation/isolation.h"
 #include <stdcountof.h>
 
 /* Takes the lock of the host's networks, unless it returns NULL. */
@@ -35,7 +36,9 @@ static int apply_update(struct network *network, const OverlayUpdate *update, st
     if (overlay__replace_nics(network, update, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return overlay__set_topology(network, update->topology, err);
+    const int status = overlay__set_topology(network, update->topology, err);
+    isolation__follow_overlay(network);
+    return status;
 }
 
 static int update_locked(struct network *network, const OverlayUpdate *update, struct arena *arena,
@@ -83,6 +86,7 @@ static int update_overlay(struct rpc_call *call, const OverlayUpdate *request,
     *response = arena_alloc(rpc_arena(call), sizeof **response);
     covey__internal__v1__update_overlay_response__init(*response);
     const int status = update_locked(network, request, rpc_arena(call), *response, err);
+    isolation__apply(host->networks, &(struct error)ERROR_INIT); /* The start of an isolated NIC fails on it. */
     unlock_overlay(host);
     if (request->topology != NULL) {
         networks__changed(host);

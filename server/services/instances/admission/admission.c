@@ -13,8 +13,10 @@
 #include "server/core/base/quota.h"
 #include "server/model/keys/spelling.h"
 #include "server/services/instances/policy/restricted.h"
+#include "server/services/instances/rules.h"
 #include "server/services/networks/addresses/devices.h"
 #include "server/services/networks/addresses/former_names.h"
+#include "server/services/networks/addresses/isolated_nics.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/snapshots/names.h"
@@ -301,6 +303,45 @@ static int check_snapshots(const struct check *check, struct error *err)
                          admission->next->project);
 }
 
+static bool assigns_addresses(const struct check *check)
+{
+    return check->admission->tenant && restriction_isolates(&check->rules);
+}
+
+/* A tenant may repeat the addresses that an administrator has given to the instance or to one of its profiles. */
+static int check_own_addresses(struct sql *sql, const struct check *check, struct error *err)
+{
+    const struct instance *next = check->admission->next;
+    struct spec profiles = {0};
+    if (!assigns_addresses(check)) {
+        return STATUS_OK;
+    }
+    if (instance_expand(sql, next->profile_ids, next->profile_count, &no_settings, &profiles, check->arena, err) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
+    return isolated_nics_check(sql, next->project_id,
+                               check->enters_project ? &no_settings.devices : &check->own->devices, &profiles.devices,
+                               &next->own.devices, check->arena, err);
+}
+
+/* The creation of an instance does the same, after its source has added the MAC addresses that it knows. */
+static int keep_macs(const struct check *check, struct settings *config, struct error *err)
+{
+    for (size_t i = config->count; i > 0 && check->admission->now != NULL && assigns_addresses(check); i--) {
+        const struct setting one = config->items[i - 1];
+        const char *stored = settings_get(&check->own->config, one.key);
+        if (!config_is_mac_key(one.key) || (str_eq(stored, one.value) && !check->enters_project)) {
+            continue;
+        }
+        if (!check->admission->drops_volatile && !check->enters_project) {
+            return isolated_nics_refuse_mac(one.key, err);
+        }
+        settings_set(config, one.key, check->enters_project ? NULL : stored, check->arena);
+    }
+    return STATUS_OK;
+}
+
 static int check_restrictions(const struct check *check, struct error *err)
 {
     const struct admission *admission = check->admission;
@@ -369,7 +410,7 @@ static int compose_settings(struct sql *sql, const struct check *check, struct e
         restricted_keep_volatile(&check->subject, &check->own->config, &own.config, check->arena);
     }
     instance_keep_volatile(&check->own->config, &own.config, check->arena);
-    if (check_growth(check->own, &own, err) != STATUS_OK ||
+    if (keep_macs(check, &own.config, err) != STATUS_OK || check_growth(check->own, &own, err) != STATUS_OK ||
         volumes_resolve_sources(sql, next->project_id, &check->own->devices, &own.devices, check->arena, err) !=
             STATUS_OK) {
         return (int)err->code;
@@ -399,7 +440,8 @@ int admission_check(struct sql *sql, const struct admission *admission, struct a
     if (inherited != NULL) {
         check.accepted = inherited;
     }
-    if (check_validity(sql, &check, err) != STATUS_OK || check_restrictions(&check, err) != STATUS_OK) {
+    if (check_own_addresses(sql, &check, err) != STATUS_OK || check_validity(sql, &check, err) != STATUS_OK ||
+        check_restrictions(&check, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!admission->drops_volatile &&
@@ -578,6 +620,11 @@ int admission_check_profile(struct sql *sql, const struct profile_admission *pro
     if (restricted_check(&subject, now, next, err) != STATUS_OK ||
         restricted_check_new(&subject, &rules, now, next, err) != STATUS_OK) {
         return restrictions_hint(&rules, profile->project, err);
+    }
+    if (profile->caller->restricted && restriction_isolates(&rules) &&
+        isolated_nics_check(sql, project, &now->devices, &no_settings.devices, &next->devices, arena, err) !=
+            STATUS_OK) {
+        return (int)err->code;
     }
     if ((profile->caller->restricted &&
          shared_disks_check(sql, profile->project, &now->devices, &next->devices, arena, err) != STATUS_OK) ||

@@ -15,7 +15,9 @@
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/new_hardware.h"
 #include "server/services/instances/policy/protection_record.h"
+#include "server/services/instances/rules.h"
 #include "server/services/instances/run/lifecycle.h"
+#include "server/services/networks/addresses/isolated_nics.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/placement/candidates.h"
@@ -358,6 +360,27 @@ static int drop_forbidden_schedules(struct sql *sql, struct creation *work, stru
                                    &work->left_out, err);
 }
 
+/* A tenant can also choose the MAC addresses that a backup or another server names. */
+static int drop_macs_of_tenant(struct sql *sql, struct creation *work, struct error *err)
+{
+    struct settings *config = &work->own.config;
+    struct restrictions rules = {0};
+    if (!work->admin && restrictions_load(sql, work->project_id, &rules, work->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = config->count; i > 0 && restriction_isolates(&rules); i--) {
+        const char *key = config->items[i - 1].key;
+        if (!config_is_mac_key(key)) {
+            continue;
+        }
+        if (!work->source->has_original || import_overrides_have_key(work->overrides, key)) {
+            return isolated_nics_refuse_mac(key, err);
+        }
+        settings_set(config, key, NULL, work->arena);
+    }
+    return STATUS_OK;
+}
+
 static int compose_settings(struct sql *sql, struct creation *work, struct error *err)
 {
     const struct instance_source *source = work->source;
@@ -382,7 +405,8 @@ static int compose_settings(struct sql *sql, struct creation *work, struct error
     if (source->keep_volatile != NULL) {
         source->keep_volatile(sql, work);
     }
-    if (import_overrides_apply_addresses(sql, work, err) != STATUS_OK) {
+    if (import_overrides_apply_addresses(sql, work, err) != STATUS_OK ||
+        drop_macs_of_tenant(sql, work, err) != STATUS_OK) {
         return (int)err->code;
     }
     return instance_fill_volatile(sql, &work->own, &work->expanded.devices, work->arena, err);

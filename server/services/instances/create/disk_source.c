@@ -286,7 +286,8 @@ static int add_hardware(struct sql *sql, struct creation *creation, struct error
     const Upload *upload = upload_of(creation);
     struct spec profiles = {0};
     const struct foreign_nics nics = {
-        upload->foreign, upload->overrides, &profiles.devices, creation->arena, NULL, creation->place.target};
+        upload->foreign,        upload->overrides, &profiles.devices, creation->arena, NULL,
+        creation->place.target, !creation->admin};
     if (instance_expand(sql, creation->profile_ids, creation->profile_count, &(struct spec){0}, &profiles,
                         creation->arena, err) != STATUS_OK) {
         return (int)err->code;

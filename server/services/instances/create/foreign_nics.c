@@ -10,6 +10,7 @@
 #include "server/model/keys/project_name.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/networks/addresses/devices.h"
+#include "server/services/networks/addresses/isolated_nics.h"
 #include "server/services/networks/read/lans.h"
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -112,6 +113,7 @@ struct connection {
     struct device_settings device; /* without options if the NIC is not connected */
     const char *lan;               /* the one for its bridge and VLAN, or NULL */
     uint64_t member;
+    bool is_assigned; /* the caller may not choose addresses */
 };
 
 /* Whether another instance has this address in the NIC's network. */
@@ -132,13 +134,15 @@ static bool is_taken(const struct connection *in, const char *key, const char *a
 /* Which options are valid depends on the type of the NIC and on its network. The notes name those that are not. */
 static void try_option(struct connection *in, const char *key, const char *value)
 {
-    const struct device_set alone = {&in->device, 1};
+    const struct device_set alone = {&in->device, 1}, none = {0};
     const char *before = settings_get(&in->device.options, key);
     struct error refusal = ERROR_INIT;
     settings_set(&in->device.options, key, value, in->arena);
     if (device_set_check(&alone, false, &refusal) != STATUS_OK ||
         device_set_supported(NULL, &alone, &refusal) != STATUS_OK ||
-        networks_check_devices(in->sql, in->project, NULL, &alone, &refusal) != STATUS_OK) {
+        networks_check_devices(in->sql, in->project, NULL, &alone, &refusal) != STATUS_OK ||
+        (in->is_assigned && str_prefix(key, "ipv") &&
+         isolated_nics_check(in->sql, in->project, &none, &none, &alone, in->arena, &refusal) != STATUS_OK)) {
         settings_set(&in->device.options, key, before, in->arena);
     }
 }
@@ -390,8 +394,13 @@ static void leave_out(const struct foreign_nics *nics, const char *name, struct 
 int foreign_nics_add(struct sql *sql, const struct foreign_nics *nics, int64_t project, struct device_set *own,
                      struct error *err)
 {
+    struct restrictions rules = {0};
+    if (nics->of_tenant && restrictions_load(sql, project, &rules, nics->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     for (size_t i = 0; i < nics->machine->n_nics || devices_find(nics->profiles, name_of(nics, i)) != NULL; i++) {
-        struct connection connection = {sql, project, nics->arena, {.name = name_of(nics, i)}, NULL, nics->member};
+        struct connection connection = {
+            sql, project, nics->arena, {.name = name_of(nics, i)}, NULL, nics->member, restriction_isolates(&rules)};
         if (add_nic(&connection, nics, i, own, err) != STATUS_OK) {
             return (int)err->code;
         }
@@ -422,8 +431,8 @@ void foreign_nics_keep_addresses(struct sql *sql, const struct foreign_nics *nic
 
 /* Returns whether the NIC has its `former` address, which is empty if the file has none. An address that the user has
  * chosen needs no note, unless it cuts the guest off. */
-static bool note_mac(const struct foreign_nics *nics, const char *former, const struct device_settings *device,
-                     const struct instance *instance, struct foreign_notes *notes)
+static bool note_mac(struct sql *sql, const struct foreign_nics *nics, const char *former,
+                     const struct device_settings *device, const struct instance *instance, struct foreign_notes *notes)
 {
     const char *key = arena_printf(nics->arena, "volatile.%s.hwaddr", device->name);
     const char *fixed = settings_get(&device->options, "hwaddr");
@@ -432,14 +441,15 @@ static bool note_mac(const struct foreign_nics *nics, const char *former, const 
     if (address == NULL || strcasecmp(address, former) == 0) {
         return true;
     }
+    const char *reason = instance_mac_taken(sql, former) ? "is in use" : "needs an administrator";
     if (nics->machine->finds_nics_by_address && *former != '\0') {
         foreign_notes_add(notes, FOREIGN_NOTE_BOOT,
                           "%s has the MAC address %s, because %s %s; cloud-init has bound the guest's addresses to the "
                           "former one, so the NIC stays down until you set %s to that or correct the guest's files",
-                          device->name, address, former, is_chosen ? "was overridden" : "is in use", key);
+                          device->name, address, former, is_chosen ? "was overridden" : reason, key);
     } else if (!is_chosen && *former != '\0') {
-        foreign_notes_add(notes, FOREIGN_NOTE_OTHER, "%s has the MAC address %s, because %s is in use", device->name,
-                          address, former);
+        foreign_notes_add(notes, FOREIGN_NOTE_OTHER, "%s has the MAC address %s, because %s %s", device->name, address,
+                          former, reason);
     } else if (!is_chosen) {
         foreign_notes_add(
             notes, FOREIGN_NOTE_OTHER,
@@ -566,7 +576,7 @@ static bool note_nic(struct sql *sql, const struct foreign_nics *nics, size_t in
     if (!is_nic(device)) { /* the user has replaced it */
         return false;
     }
-    const bool has_mac = note_mac(nics, nic->address, device, instance, notes);
+    const bool has_mac = note_mac(sql, nics, nic->address, device, instance, notes);
     if (nic->unplugged && is_unplugged(device)) {
         foreign_notes_add(notes, FOREIGN_NOTE_OTHER, "%s is unplugged; to plug it in, unset its option %s", name,
                           unplugging_option(device));
@@ -626,7 +636,7 @@ void foreign_nics_note(struct sql *sql, const struct foreign_nics *nics, const s
         if (i < nics->machine->n_nics) {
             keeps_macs &= note_nic(sql, nics, i, instance, notes);
         } else if (is_bare && device != NULL) {
-            note_mac(nics, "", device, instance, notes);
+            note_mac(sql, nics, "", device, instance, notes);
         } else if (is_masked(nics, i)) {
             foreign_notes_add(notes, FOREIGN_NOTE_OTHER,
                               "The guest had no %sNIC, so it lacks the profile's %s; to give it that, run: covey "

@@ -14,6 +14,7 @@ struct foreign_nics {
     struct arena *arena;
     const char **lans; /* for notes: the LAN that corresponds to each NIC's bridge and VLAN, or NULL */
     uint64_t member;   /* that of the instance; 0 if it is not known yet */
+    bool of_tenant;    /* the caller is no administrator */
 };
 
 /* Inside a transaction: adds the devices that differ from those of the profiles to `own`. */

@@ -75,16 +75,6 @@ int instance_describe_application_nics(struct sql *sql, const struct instance *i
         }
     }
     /* A bridge chooses the address as it does for a filtered NIC, and must avoid the static ones of others. */
-    const struct device_set *devices = &instance->expanded.devices;
-    for (size_t i = 0; i < devices->count; i++) {
-        struct device_settings filtered = devices->items[i];
-        filtered.options = (struct settings){0};
-        settings_overlay(&filtered.options, &devices->items[i].options, arena);
-        settings_set(&filtered.options, "security.ipv4_filtering", "true", arena);
-        if (networks_named_addresses(sql, &(struct device_set){&filtered, 1}, arena, &spec->named_addresses,
-                                     &spec->n_named_addresses, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
+    return networks_named_addresses(sql, &instance->expanded.devices, true, arena, &spec->named_addresses,
+                                    &spec->n_named_addresses, err);
 }

@@ -427,14 +427,14 @@ static bool has_nat_proxy(const struct device_set *devices)
     return false;
 }
 
-int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
-                             size_t *count, struct error *err)
+int networks_named_addresses(struct sql *sql, const struct device_set *devices, bool for_all, struct arena *arena,
+                             char ***out, size_t *count, struct error *err)
 {
-    const bool is_nat_target = has_nat_proxy(devices);
+    const bool all_need_one = for_all || has_nat_proxy(devices);
     for (size_t i = 0; i < devices->count; i++) {
         const struct device_settings *device = &devices->items[i];
         const char *network = networks_of_device(device);
-        if (network == NULL || (!is_nat_target && !is_on(device, "security.ipv4_filtering")) ||
+        if (network == NULL || (!all_need_one && !is_on(device, "security.ipv4_filtering")) ||
             settings_get(&device->options, "ipv4.address") != NULL) {
             continue;
         }

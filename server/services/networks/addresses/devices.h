@@ -17,10 +17,10 @@ int networks_check_confinement(struct sql *sql, int64_t project, const struct de
 /* Keeps a project with its own networks from starting to use one of `default`. Call it before the devices of a profile,
  * or those that an instance defines itself, are stored. */
 int networks_check_foreign(struct sql *sql, int64_t project, const struct device_set *devices, struct error *err);
-/* For each NIC that needs an IPv4 address from its network for its filter or a NAT proxy, lists the fixed addresses
+/* For all NICs, or for each that needs an IPv4 address for its filter or a NAT proxy, lists the fixed addresses
  * that instances and profiles have in that network. */
-int networks_named_addresses(struct sql *sql, const struct device_set *devices, struct arena *arena, char ***out,
-                             size_t *count, struct error *err);
+int networks_named_addresses(struct sql *sql, const struct device_set *devices, bool for_all, struct arena *arena,
+                             char ***out, size_t *count, struct error *err);
 
 struct project_devices {
     int64_t project;

@@ -148,7 +148,11 @@ struct shipment {
     int64_t stored_mtu; /* the wire MTU in the member's row; -1 if it has no row */
 };
 
-/* Columns: row ID, granted, location, name, MAC address, IPv4 address, IPv6 address. */
+#define NIC_COLUMNS                                                                                                    \
+    "granted, location, name, hwaddr, ipv4, ipv6,"                                                                     \
+    " (SELECT p.name FROM instances AS i JOIN projects AS p ON p.id = i.project_id WHERE i.id = instance_id)"
+
+/* Columns: row ID, granted, location, name, MAC address, IPv4 address, IPv6 address, project. */
 static int add_nics(struct sql_stmt *rows, struct shipment *shipment, struct error *err)
 {
     Update *update = &shipment->update;
@@ -170,6 +174,7 @@ static int add_nics(struct sql_stmt *rows, struct shipment *shipment, struct err
             ipv4_text((uint32_t)sql_int(rows, 5), nic->ipv4);
         }
         nic->ipv6 = arena_strdup(arena, sql_text(rows, 6));
+        nic->project = arena_strdup(arena, sql_text(rows, 7));
         update->nics = arena_grow(arena, update->nics, update->n_nics, sizeof(void *));
         update->nics[update->n_nics++] = nic;
     }
@@ -206,7 +211,7 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
     if (str_eq(shipment->digest, shipment->receipt->topology) &&
         update->serial - update->base_serial <= OVERLAY_CHANGES_MAX) {
         return add_nics(sql_query(sql,
-                                  "SELECT DISTINCT c.address_id, granted, location, name, hwaddr, ipv4, ipv6"
+                                  "SELECT DISTINCT c.address_id, " NIC_COLUMNS
                                   " FROM networks_changes AS c LEFT JOIN networks_addresses AS a ON a.id = c.address_id"
                                   " WHERE c.network_id = ?1 AND c.serial > ?2",
                                   "ii", network, update->base_serial),
@@ -214,7 +219,7 @@ static int read_update(struct sql *sql, void *ud, struct error *err)
     }
     update->topology = &shipment->topology;
     return add_nics(sql_query(sql,
-                              "SELECT id, granted, location, name, hwaddr, ipv4, ipv6 FROM networks_addresses"
+                              "SELECT id, " NIC_COLUMNS " FROM networks_addresses"
                               " WHERE network_id = ?1 AND instance_id IS NOT NULL AND granted",
                               "i", network),
                     shipment, err);

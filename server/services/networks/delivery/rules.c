@@ -209,11 +209,24 @@ static int read_forwards(struct sql *sql, struct rule_set *in, const Selector *o
     return read_listeners(sql, in, true, only, err);
 }
 
+static rules_isolation_reader *isolation_reader;
+
+void rules_register_isolation(rules_isolation_reader *read)
+{
+    isolation_reader = read;
+}
+
 static int read_rules(struct sql *sql, void *ud, struct error *err)
 {
     struct rule_set *in = ud;
     const Change *selection = in->selection;
     covey__internal__v1__network_rules__init(&in->rules);
+    if (selection == NULL || selection->isolation) {
+        if (isolation_reader(sql, in->arena, &in->rules.isolation, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        in->rules.isolation->recipient = (uint64_t)in->member;
+    }
     int status = STATUS_OK;
     if (selection == NULL) {
         return read_acls(sql, in, NULL, err) == STATUS_OK ? read_forwards(sql, in, NULL, err) : (int)err->code;
@@ -397,6 +410,13 @@ int rules_send_forwards(const char *network, const char *address, struct error *
 {
     struct round *round = join_round();
     select_forward(round, network, address);
+    return await_round(round, err);
+}
+
+int rules_send_isolation(struct error *err)
+{
+    struct round *round = join_round();
+    round->selection.isolation = true;
     return await_round(round, err);
 }
 

@@ -39,12 +39,18 @@ const char *listen_address_canonical(const char *text, struct arena *arena);
  * when it returns. An error means that a member could not apply what is stored. Blocks. */
 int rules_send_acl(const char *name, const char *new_name, struct error *err);
 int rules_send_forwards(const char *network, const char *address, struct error *err);
+int rules_send_isolation(struct error *err);
 /* Sends one forward or load balancer in the background, after the current transaction. Never blocks. */
 void rules_forward_changed(const char *network, const char *address);
 /* Waits until those have been sent, or until the time is over. */
 void rules_await_changed(int64_t timeout_ms);
 /* Replaces all rules of one member. Blocks. */
 int rules_send_to_member(uint64_t member, struct arena *arena, struct error *err);
+
+/* Registers the function that reads the policy for isolated projects into `arena`. Call it at startup. */
+typedef int rules_isolation_reader(struct sql *sql, struct arena *arena, Covey__Internal__V1__IsolationPolicy **out,
+                                   struct error *err);
+void rules_register_isolation(rules_isolation_reader *read);
 
 void acls_bind(void);
 void forwards_bind(void);
