@@ -27,6 +27,10 @@ def project_of(name):
     return name.partition("-")[0] if name in TENANTS else "default"
 
 
+def state_of(name):
+    return f"/1.0/instances/{name}/state?project={project_of(name)}"
+
+
 def create_project(rest, name):
     rest.post("/1.0/projects", {"name": name, "config": {
         "restricted": "true", "restricted.cluster.target": "allow", "restricted.devices.nic.routes": "allow",
@@ -61,9 +65,11 @@ class TenantLab(Lab):
         return self.cluster[1].covey(*arguments, "--project", project_of(name))
 
     def start_tenant(self, name, action="start"):
-        state = f"/1.0/instances/{name}/state?project={project_of(name)}"
-        self.rest.put(state, {"action": action, "force": True})
-        self.tenants[name] = place = Place(f"../../proc/{self.rest.get(state)['pid']}/ns/net", None)
+        self.rest.put(state_of(name), {"action": action, "force": True})
+        self.find_tenant(name)
+
+    def find_tenant(self, name):
+        self.tenants[name] = place = Place(f"../../proc/{self.rest.get(state_of(name))['pid']}/ns/net", None)
         place.run("sh", "-c", "echo 0 >/proc/sys/net/ipv6/conf/eth0/accept_redirects")
         wait_until(lambda: len(place.addresses()) == 2 and place.run("ip", "route", "show", "default"), SECONDS,
                    f"the addresses of {name}")
@@ -123,7 +129,7 @@ class TenantLab(Lab):
                      lambda source, _: source.kind == "host", lambda *_: True)
 
     def check_forged_sources(self, name, victim):
-        """The same destination hears the instance's own address, so the silence is not that of a broken path."""
+        """check_tenants() shows that the same paths carry the instance's own addresses."""
         destinations = [one for one in self.all_destinations() if one.kind != "dns"]
         forged = self.tenant_sources([name], (victim.ipv4, victim.ipv6))
         check_matrix(forged, [one for one in destinations if one.name != name], lambda *_: False, lambda *_: False)
@@ -254,12 +260,20 @@ def check_widening(lab):
                      lambda *_, arrives=arrives: arrives, lambda *_: False)
 
 
-def check_move(lab):
+def check_move_and_reboot(lab):
+    pid = lab.rest.get(state_of("shop-bridged"))["pid"]
+    lab.cluster[1].covey("exec", "shop-bridged", "--project", "shop", "--", "reboot", "-f", check=False)
+    wait_until(lambda: lab.rest.get(state_of("shop-bridged"))["pid"] not in (pid, 0, -1), SECONDS, "the reboot")
+    lab.find_tenant("shop-bridged")
     lab.covey("lab-near", "stop", "--force", "lab-near")
     lab.covey("lab-near", "move", "lab-near", "--target", "node2")
     lab.homes_of["lab-near"] = NAME, "node2"
     lab.start_tenant("lab-near")
     lab.check_tenants()
+    for member in lab.cluster:  # Replacing the tables hides a patch that fails, at a cost that grows with the NICs.
+        failures = [line for line in member.log_tail(10 ** 6).splitlines()
+                    if "network.isolation" in line or "nftables.copy" in line]
+        assert not failures, failures
 
 
 def check_repair(lab):
@@ -327,7 +341,7 @@ def restricted_projects_are_isolated():
         check_forged_frames(lab, "shop-bridged", lab.tenants["lab-bridged"], ["bridged", "lab-bridged"])
         check_link_local(lab)
     check_widening(lab)
-    check_move(lab)
+    check_move_and_reboot(lab)
     check_repair(lab)
     check_next_start(lab)
 

@@ -401,10 +401,12 @@ static void read_records(struct isolation *isolation, const char *prefix)
         const char *name = json_string_value(json_array_get(names, i));
         AUTO(arena_clear) struct arena arena;
         arena_init(&arena);
-        const ProtobufCMessage *nic =
-            read_file(isolation, name, &covey__internal__v1__isolated_nic__descriptor, &arena);
-        if (nic != NULL && strstr(name, FILE_HALF_SUFFIX) == NULL) {
-            keep_record(isolation, name, (const IsolatedNic *)nic);
+        const IsolatedNic *nic =
+            (const IsolatedNic *)read_file(isolation, name, &covey__internal__v1__isolated_nic__descriptor, &arena);
+        const char *end = nic == NULL ? NULL : *nic->port != '\0' ? nic->port : nic->hwaddr;
+        /* A crash may have left a temporary file. */
+        if (end != NULL && strlen(name) > strlen(end) && str_eq(name + strlen(name) - strlen(end), end)) {
+            keep_record(isolation, name, nic);
         }
     }
 }

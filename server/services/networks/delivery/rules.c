@@ -225,7 +225,7 @@ static int read_rules(struct sql *sql, void *ud, struct error *err)
         if (isolation_reader(sql, in->arena, &in->rules.isolation, err) != STATUS_OK) {
             return (int)err->code;
         }
-        in->rules.isolation->recipient = (uint64_t)in->member;
+        in->rules.isolation->recipient = in->rules.isolation->n_projects > 0 ? (uint64_t)in->member : 0;
     }
     int status = STATUS_OK;
     if (selection == NULL) {
