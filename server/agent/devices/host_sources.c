@@ -137,10 +137,13 @@ int host_sources_list_interfaces(struct host_fact_list *list, struct arena *aren
         add_interface(list, one, arena);
     }
     buf_free(&answers);
-    if (status == STATUS_OK && list->count > first) {
+    if (status != STATUS_OK) {
+        return status;
+    }
+    if (list->count > first) {
         host_use_mark_vital(list->items + first, list->count - first, ERROR_IGNORED); /* a start checks again */
     }
-    return status == STATUS_OK ? add_own_addresses(list, arena, err) : status;
+    return add_own_addresses(list, arena, err);
 }
 
 void host_sources_watch(struct host *host, void (*changed)(bool is_urgent))

@@ -15,7 +15,8 @@ struct host_fact_list {
     size_t count;
 };
 
-/* Appends the interfaces under all their names, except those of instances, and the host's addresses. Blocks on the kernel. */
+/* Appends the interfaces under all their names, except those of instances, and the host's addresses. Blocks on the
+ * kernel. */
 int host_sources_list_interfaces(struct host_fact_list *list, struct arena *arena, struct error *err);
 /* Appends the list of the online CPUs, if the kernel has it. */
 void host_sources_list_cpus(struct host_fact_list *list, struct arena *arena);

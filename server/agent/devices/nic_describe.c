@@ -358,8 +358,8 @@ static int add_isolation(const struct device_view *view, const struct device *de
     return STATUS_OK;
 }
 
-/* Filters, NAT proxies and the isolation on a standard bridge need the NIC's addresses. Returns a copy of the device with the missing ones added by its
- * network, or NULL with an error. */
+/* Filters, NAT proxies and the isolation on a standard bridge need the NIC's addresses. Returns a copy of the device
+ * with the missing ones added by its network, or NULL with an error. */
 static const struct device *with_addresses(const struct device_view *view, const struct device *device,
                                            const char *network, const char *hwaddr, bool reserves, struct error *err)
 {

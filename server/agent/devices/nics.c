@@ -195,7 +195,8 @@ void nics__adopt(const struct part_owner *owner, const json_t *parts)
     }
 }
 
-/* Isolates the port, and prepares the ACLs that the script loads. Without ACLs, it removes those that the NIC or another of this name had. */
+/* Isolates the port, and prepares the ACLs that the script loads. Without ACLs, it removes those that the NIC or
+ * another of this name had. */
 static int set_rules(const struct part_owner *owner, const json_t *nic, struct error *err)
 {
     const json_t *options = json_object_get(nic, "acls");

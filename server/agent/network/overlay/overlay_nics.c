@@ -5,8 +5,8 @@
  * forget something. The files are not synced to disk: the leader sends all NICs again before any instance starts. */
 #include "overlay.h"
 
-#include "server/agent/network/network_names.h"
 #include "server/agent/network/isolation/isolation.h"
+#include "server/agent/network/network_names.h"
 #include "server/agent/system/link.h"
 
 #include <dirent.h>
