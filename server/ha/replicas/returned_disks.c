@@ -10,10 +10,11 @@
 #include "server/services/placement/candidates.h"
 #include <inttypes.h>
 #include <jansson.h>
+#include <sys/param.h>
 
 enum {
     ROUND_MS = 2000,
-    RETRY_MS = 60 * 1000, /* for a member with a pool that did not answer */
+    RETRY_MS = 60 * 1000, /* the first pause after a pool has not answered */
 };
 
 struct unmarked {
@@ -48,8 +49,10 @@ static bool examine_member(uint64_t member)
     if (scheduler_read(DB_LOCAL, read_unmarked, &unmarked) != STATUS_OK) {
         return false;
     }
-    for (size_t i = 0; i < unmarked.count && member_connected(member); i++) {
-        is_complete = source_places_catch_up(unmarked.instances[i], &arena, ERROR_IGNORED) == STATUS_OK && is_complete;
+    int status = STATUS_OK;
+    for (size_t i = 0; i < unmarked.count && status != STATUS_DEADLINE_EXCEEDED && member_connected(member); i++) {
+        status = source_places_catch_up(unmarked.instances[i], &arena, ERROR_IGNORED);
+        is_complete = is_complete && status == STATUS_OK;
     }
     return is_complete;
 }
@@ -69,8 +72,11 @@ static void examine_returned(void)
         if (!attach_member_ready(online.ids[i])) {
             continue;
         }
-        if (last == NULL || attach_member_connected_ms(online.ids[i]) < elapsed_ms ||
-            (json_is_false(json_array_get(last, 1)) && elapsed_ms >= speedup_shorten(RETRY_MS))) {
+        /* The pauses double, because each call to a hung pool blocks a thread of the member. */
+        const int64_t connected_ms = attach_member_connected_ms(online.ids[i]);
+        const int64_t pause_ms = MAX(speedup_shorten(RETRY_MS), connected_ms - elapsed_ms);
+        if (last == NULL || connected_ms < elapsed_ms ||
+            (json_is_false(json_array_get(last, 1)) && elapsed_ms >= pause_ms)) {
             json_object_set_new(next, key, json_pack("[I, b]", (json_int_t)now_ms, (int)examine_member(online.ids[i])));
         } else {
             json_object_set(next, key, last);
