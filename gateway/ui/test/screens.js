@@ -349,7 +349,7 @@ async function administration(page) {
   await fillDialog(page, { Name: MARKUP, Projects: "team" });
   await covey("remote", "add", "team", await field(page, "Token").inputValue(), "--project", "team");
   await page.keyboard.press("Escape");
-  await row(page, MARKUP).getByText("team").waitFor();
+  await row(card(page, "Trusted certificates"), MARKUP).getByText("team").waitFor();
   await screenshot(page, "access");
 
   await follow(page, "Settings");
