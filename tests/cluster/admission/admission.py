@@ -193,7 +193,10 @@ def members_outside_the_groups(cluster, tenant):
     assert admin.get("/1.0/instances/away?project=t")["config"][ORIGIN] == "node2"  # omitting it removes nothing
     admin.post("/1.0/cluster/members/node2/state", {"action": "restore"})
     assert admin.get("/1.0/instances/away?project=t")["location"] == "node1"
-    refused(403, 'this cluster member: "node2"', import_backup, cluster[2].rest, backup("new", Rule("")))
+    refused(403, 'this cluster member: "node2"', import_backup, admin, backup("new", Rule("")), "t&target=node2")
+    import_backup(cluster[2].rest, backup("new", Rule("")))
+    assert admin.get("/1.0/instances/new?project=t")["location"] == "node1"
+    admin.delete("/1.0/instances/new?project=t")
 
 
 def move_finds_an_allowed_member(cluster, tenant):
