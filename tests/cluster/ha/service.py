@@ -19,7 +19,8 @@ from guide_blocks import follows_guide, take
 from harness import main, program, test, wait_until
 from host_cluster import run_inside
 from host_power import cut_power, reset_network
-from overlay_cluster import OverlayCluster
+from namespaces import NETWORK
+from overlay_cluster import OverlayCluster, Place
 from published import LINK, answering
 
 SECONDS = 180
@@ -319,6 +320,44 @@ def service_stays_available():
     key = re.search(r"[0-9a-f]{64}", follow_guide(cluster[1], "Set up the service")).group()
     wait_until(lambda: Client(cluster.outside, "order").request().text.isdigit(), SECONDS, "the first order")
     lose_cluster(cluster, lose_host(cluster, reboot_all(cluster)), key)
+
+
+@test(400, cost="costly")
+def service_runs_in_a_second_project():
+    """The copy has the same names on the same overlay, uses its own database, and cannot reach the original."""
+    cluster = OverlayCluster(2)
+    member = cluster[1]
+    addresses = {"default": f"{NETWORK}.50", "staging": f"{NETWORK}.60"}
+    cluster.create_overlay()
+    member.covey("image", "delete", "busybox")
+    create_image(member)
+    member.covey("project", "setup", "staging", "--address", addresses["staging"])
+    for project, address in addresses.items():
+        for words in ("launch debian db --volume data:/data", "launch debian web1 --spread web",
+                      "launch debian web2 --spread web", f"expose web1 web2 --address {address} --port 80:8080"):
+            member.covey(*words.split(), "--project", project, stdin="")
+
+    def order(project):
+        return cluster.outside.run("sh", "-c", f"timeout {REQUEST_SECONDS} busybox wget -Y off -qO- "
+                                   f"http://{addresses[project]}/cgi-bin/order?{project} || true").strip() == "1"
+
+    def place(project, name):
+        url = f"/1.0/instances/{name}?project={project}"
+        location = next(one for one in cluster if one.name == member.rest.get(url)["location"])
+        found = Place(f"../../proc/{location.rest.get(url.replace('?', '/state?'))['pid']}/ns/net", None)
+        found.ipv4, = wait_until(found.addresses, SECONDS, f"the address of {name} in {project}")
+        return found
+    for project in addresses:
+        wait_until(functools.partial(order, project), SECONDS, f"an order in {project}")
+    for project in addresses:
+        orders = member.covey("file", "pull", "db/data/orders", "-", "--project", project).stdout
+        assert set(orders.split()) == {project}, orders
+    original, copy = place("default", "db"), place("staging", "db")
+    for name in sorted(BACKENDS):  # one on each member
+        web = place("staging", name)
+        assert web.resolve("db.lxd") == [copy.ipv4] and web.reach(copy) == web.ipv4
+        assert place("default", name).reach(original) != "rejected"
+        assert web.attempt(original) in (None, "rejected")
 
 
 main()

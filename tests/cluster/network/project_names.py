@@ -124,6 +124,7 @@ def project_names_on_a_bridge():
     base, shop, lab = launch(member, "default", "base"), launch(member, "shop", "db"), launch(member, "lab", "db")
     for place in (shop, lab):
         check_own(place, "db", place)
+        wait_until(lambda place=place: short(place, GATEWAY, "db", "aaaa") == [place.ipv6], SECONDS, "an AAAA record")
     check_hidden(lab, "base", base)
     check_hidden(base, "db", shop)
     leases = member.rest.get(f"/1.0/networks/{NAME}/leases?project=shop")
