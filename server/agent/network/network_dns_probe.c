@@ -1,5 +1,6 @@
 /* Finds a dnsmasq or covey-dns that hangs. The query passes both, and dnsmasq has one thread, so an answer shows that
- * DHCP is served too. One call sends the query and a later one looks for the answer. Runs on the watcher's thread, with the lock held. */
+ * DHCP is served too. One call sends the query and a later one looks for the answer. Runs on the watcher's
+ * thread, with the lock held. */
 #include "network_resolver.h"
 
 #include <errno.h>

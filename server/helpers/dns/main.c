@@ -116,7 +116,7 @@ static void take_connection(int listener)
     free(job);
 }
 
-/* Returns when dnsmasq has exited, or the table of NICs cannot be kept up to date. The daemon then starts both again. */
+/* Returns when dnsmasq has exited, or the table of NICs cannot be kept up to date. The daemon then restarts both. */
 static void serve(struct pollfd *fds, size_t count)
 {
     while ((poll(fds, count, -1) >= 0 || errno == EINTR) && fds[FD_DNSMASQ].revents == 0 &&
