@@ -16,7 +16,6 @@ enum {
     NEIGHBOR_POLLS_MAX = 500,
     DISCARD_PORT = 9,
     REPLY_BYTES = 1024,
-    GROUP_EXEMPT_PORT = 0x636f7603, /* see server/agent/network/firewall/inbound.c */
 };
 
 static const uint8_t *address_of(const union endpoint *endpoint, size_t *size)
@@ -132,7 +131,7 @@ static bool has_exempt_port(const struct ether_addr *hwaddr)
     AUTO(free_memory) char *path = xasprintf("/sys/class/net/%s/netdev_group", port);
     struct buf text = {0};
     const bool is_exempt = file_read(path, REPLY_BYTES, &text, ERROR_IGNORED) == STATUS_OK && text.len > 0 &&
-                           strtol(text.data, NULL, 10) == GROUP_EXEMPT_PORT;
+                           strtol(text.data, NULL, 10) == EXEMPT_PORT_GROUP;
     buf_free(&text);
     return is_exempt;
 }

@@ -12,7 +12,8 @@
 
 enum {
     LABEL_BYTES = 64,
-    DNSMASQ_PORT = 1005, /* privileged, and assigned to no service */
+    DNSMASQ_PORT = 1005,            /* privileged, and assigned to no service */
+    EXEMPT_PORT_GROUP = 0x636f7603, /* the device group of ports that are older than the upgrade to 0.6 */
 };
 
 #endif

@@ -3,6 +3,7 @@
 #include "nat_rules.h"
 #include "server/agent/network/backends/backend_probes.h"
 #include "server/agent/system/specs.h"
+#include "server/helpers/dns/labels.h"
 #include <arpa/inet.h>
 #include <limits.h>
 #include <stdcountof.h>
@@ -182,7 +183,8 @@ static void add_gateway_guard(struct buf *out, const struct acl_target *target)
         subnet_text(&own, false, text);
         /* A link-local address is not reachable from other links, which may have the same one. */
         if (!str_prefix(text, "fe80:")) {
-            buf_printf(out, "    %s daddr %s meta l4proto { tcp, udp } th dport 53 jump acl_ingress\n", ip, text);
+            buf_printf(out, "    %s daddr %s meta l4proto { tcp, udp } th dport { 53, %d } jump acl_ingress\n", ip,
+                       text, DNSMASQ_PORT);
             buf_printf(out, "    %s daddr %s %s type echo-request jump acl_ingress\n", ip, text,
                        own.family == AF_INET ? "icmp" : "icmpv6");
         }

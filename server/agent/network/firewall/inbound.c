@@ -5,9 +5,12 @@
 #include "proto/core/cleanup.h"
 #include "server/agent/system/link.h"
 #include "server/agent/system/sysfs.h"
+#include "server/helpers/dns/labels.h"
 
 #include <stdcountof.h>
 #include <stdio.h>
+
+static_assert((int)GROUP_EXEMPT_PORT == EXEMPT_PORT_GROUP);
 
 /* Only the bridge knows a packet's port. Up to there, these label a packet that only an exempt port may receive: the
  * priority on the host that has routed it, and the source address in an overlay's tunnel. */
@@ -148,10 +151,9 @@ void inbound__add_jumps(const struct network *network, const char *family, struc
     }
     /* The host answers for the bridge's addresses on all its interfaces, and its DNS servers know the instances. */
     subnet_text(&subnet, false, text);
-    buf_printf(
-        input,
-        "    %s daddr { %s%s%s } meta l4proto { tcp, udp } th dport { 53, 1005 } iifname != \"lo\" jump inbound\n",
-        keys->word, text, *own != '\0' ? ", " : "", own);
+    buf_printf(input,
+               "    %s daddr { %s%s%s } meta l4proto { tcp, udp } th dport { 53, %d } iifname != \"lo\" jump inbound\n",
+               keys->word, text, *own != '\0' ? ", " : "", own, DNSMASQ_PORT);
     if (network__bool(network, keys->routing)) { /* Without routing, not even exposed ports pass. */
         subnet_network(&subnet, &subnet);
         subnet_text(&subnet, true, text);
