@@ -35,6 +35,7 @@ int replica_digest_find(struct sql *sql, const struct replica *replica, const Vo
 struct record {
     int64_t instance, taken_ns, volume;
     const char *digest;
+    bool keeps_all;
 };
 
 /* Keeps the earlier digests that replica_digest_find() returns for an existing replica. Without a new digest, they
@@ -45,10 +46,10 @@ static int write_record(struct sql *sql, void *ud, struct buf *result, struct er
     if (sql_exec(sql, err,
                  "DELETE FROM instances_replicas_digests WHERE instance_id = ?1 AND CASE"
                  " WHEN storage_volume_id = ?3 AND (taken_date = ?2 OR ?4 = '') THEN 1 WHEN taken_date = ?2 THEN 0"
-                 " ELSE taken_date NOT IN (SELECT max(d.taken_date) FROM instances_replicas r"
+                 " ELSE NOT ?5 AND taken_date NOT IN (SELECT max(d.taken_date) FROM instances_replicas r"
                  " JOIN instances_replicas_digests d ON d.instance_id = ?1 AND d.taken_date <= r.taken_date"
                  " WHERE r.instance_id = ?1 AND r.snapshot_id = 0 GROUP BY r.id) END",
-                 "iiis", in->instance, in->taken_ns, in->volume, in->digest) != STATUS_OK) {
+                 "iiiso", in->instance, in->taken_ns, in->volume, in->digest, in->keeps_all) != STATUS_OK) {
         return (int)err->code;
     }
     return sql_exec(sql, err,
@@ -79,7 +80,7 @@ static void record_digest(uint64_t member, const VolumeSpec *source, struct reco
 void replica_digests_record(uint64_t member, const VolumeSpec *root, const struct sent_volumes *volumes,
                             int64_t taken_ns)
 {
-    struct record record = {.instance = volumes->instance, .taken_ns = taken_ns};
+    struct record record = {.instance = volumes->instance, .taken_ns = taken_ns, .keeps_all = volumes->keeps_digests};
     record_digest(member, root, record, volumes->op);
     for (size_t i = 0; i < volumes->count; i++) {
         record.volume = volumes->items[i].volume->id;

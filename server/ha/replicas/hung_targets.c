@@ -5,6 +5,7 @@
 #include "covey/internal/v1/probes.call.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/speedup.h"
+#include "send_turn.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/background_task.h"
@@ -122,6 +123,16 @@ bool hung_targets_contain(const struct hung_targets *watch, uint64_t member)
     return members_contain(watch->abandoned, watch->abandoned_count, member);
 }
 
+void hung_targets_adopt(struct hung_targets *watch, const struct hung_targets *branch, uint64_t member)
+{
+    struct arena *arena = op_arena(watch->volumes->op);
+    if (hung_targets_contain(branch, member) && !hung_targets_contain(watch, member)) {
+        watch->abandoned[watch->abandoned_count++] = member;
+        watch->targets->left_out = arena_strdup(arena, branch->targets->left_out);
+        watch->targets->left_out_culprit = arena_strdup(arena, branch->targets->left_out_culprit);
+    }
+}
+
 static int check_member(void *ud, uint64_t member, struct error *err)
 {
     struct hung_targets *watch = ud;
@@ -178,16 +189,18 @@ static void *remove_main(void *ud)
 void hung_targets_remove_copies(const struct hung_targets *watch)
 {
     const struct replica_targets *targets = watch->targets;
-    if (targets->left_out == NULL && !targets->avoids_broken_pool) {
-        copies_remove_later(instance_uuid(watch->instance));
-        return;
-    }
     struct removal *removal = xcalloc(1, sizeof *removal);
     removal->uuid = xstrdup(instance_uuid(watch->instance));
     for (size_t i = 0; i < targets->count; i++) {
-        if (!hung_targets_contain(watch, targets->members[i])) {
-            removal->members[removal->count++] = targets->members[i];
+        const uint64_t member = targets->members[i];
+        if (!hung_targets_contain(watch, member) && !replica_transfer_runs(removal->uuid, member)) {
+            removal->members[removal->count++] = member;
         }
+    }
+    if (removal->count == targets->count && targets->left_out == NULL && !targets->avoids_broken_pool) {
+        copies_remove_later(removal->uuid);
+        free_removal(removal);
+        return;
     }
     removal->members[removal->count++] = watch->instance->member;
     if (!background_pause(0) || background_start("copy", remove_main, removal) != 0) {

@@ -1,5 +1,5 @@
-/* Abandons the part of an update that waits for a hung pool on a replica's member, so that the other replicas go on.
- * See docs/design/dead-pools.md. Thread: the operation's. */
+/* Abandons the part of an update that waits for a hung pool on a replica's member, so that the update ends.
+ * See docs/design/dead-pools.md. Thread: the operation's, or one of its branches. */
 #ifndef COVEY_SERVER_REPLICAS_HUNG_TARGETS_H
 #define COVEY_SERVER_REPLICAS_HUNG_TARGETS_H
 
@@ -25,8 +25,10 @@ struct hung_targets {
 void hung_targets_watch(struct hung_targets *watch);
 void hung_targets_unwatch(void);
 bool hung_targets_contain(const struct hung_targets *watch, uint64_t member);
+/* Takes over what a branch has found out about its member, with its own copy of `watch`. */
+void hung_targets_adopt(struct hung_targets *watch, const struct hung_targets *branch, uint64_t member);
 
-/* Like copies_remove_later(), but it spares the members that the update has left out. The reconciler tries those. */
+/* Like copies_remove_later(), but it spares the members that are left out or busy. The reconciler tries those. */
 void hung_targets_remove_copies(const struct hung_targets *watch);
 
 #endif

@@ -93,7 +93,6 @@ static int load_pace(struct sql *sql, struct batch *batch, const struct idle_che
         load_oldest_date(sql, targets, item, err) != STATUS_OK) {
         return (int)err->code;
     }
-    item->is_between_minutes = !str_eq(pace_minutes(instance), "@never");
     item->needs_no_update = accepted_s == 0 || targets->count == 0 || instance->member != batch->member ||
                             !str_empty(power.error) || !str_empty(shutdown.run);
     if (!item->needs_no_update && item->is_between_minutes && !sends_differences(check->source)) {
@@ -108,13 +107,18 @@ static int load_check(struct sql *sql, struct batch *batch, struct due_instance 
     struct idle_check *check = &batch->checks[batch->check_count];
     struct instance *instance = NULL;
     struct replica_targets targets;
+    struct replica_targets recipients;
     int64_t holders = 0;
     if (instance_load_id(sql, item->due.id, &batch->arena, &instance, err) != STATUS_OK ||
-        replica_targets_choose(sql, instance, &batch->online, &batch->arena, &targets, err) != STATUS_OK ||
-        idle_check_load(sql, instance, &batch->online, &targets, &batch->arena, check, err) != STATUS_OK ||
+        replica_targets_choose(sql, instance, &batch->online, &batch->arena, &targets, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    item->is_between_minutes = item->due.minute == QUEUE_PACED && !str_eq(pace_minutes(instance), "@never");
+    replica_recipients_choose(instance, &targets, item->is_between_minutes, NULL, &recipients);
+    if (idle_check_load(sql, instance, &batch->online, &recipients, &batch->arena, check, err) != STATUS_OK ||
         sql_get_int(sql, &holders, err, "SELECT count(DISTINCT node_id) FROM instances_replicas WHERE instance_id = ?1",
                     "i", item->due.id) != STATUS_OK ||
-        (item->due.minute == QUEUE_PACED && load_pace(sql, batch, check, &targets, item, err) != STATUS_OK)) {
+        (item->due.minute == QUEUE_PACED && load_pace(sql, batch, check, &recipients, item, err) != STATUS_OK)) {
         return (int)err->code;
     }
     const bool is_complete = targets.suitable_count == targets.wanted && (size_t)holders == targets.count;

@@ -6,6 +6,7 @@
 #include "server/core/scheduler/self_request.h"
 #include <inttypes.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 enum {
@@ -20,8 +21,15 @@ struct update {
     struct update *next;
     int64_t instance;
     char *project, *name;
-    int64_t minute; /* of the request that waits, or 0 */
-    bool runs;
+    int64_t minute;  /* of the request that waits, or 0 */
+    struct run *run; /* NULL unless a request is under way; belongs to its sender */
+};
+
+struct run {
+    struct update update; /* a copy, whose strings are in the sender's arena */
+    const char *key, *request_id;
+    char operation[37];
+    bool is_released; /* the queue no longer counts it, nor its sender */
 };
 
 static struct {
@@ -45,8 +53,9 @@ static enum lane lane_of(const struct update *update)
     return update->minute == QUEUE_PACED ? LANE_PACED : LANE_ORDINARY;
 }
 
-static int request_update(const struct update *update, struct arena *arena)
+static int request_update(const struct run *run, struct arena *arena)
 {
+    const struct update *update = &run->update;
     struct error err = ERROR_INIT;
     Covey__V1__InstanceReplicasRequest request = COVEY__V1__INSTANCE_REPLICAS_REQUEST__INIT;
     request.instance = update->name;
@@ -54,9 +63,7 @@ static int request_update(const struct update *update, struct arena *arena)
     const struct self_request asked = {.service = "covey.v1.Replicas",
                                        .method = "UpdateInstanceReplicas",
                                        .request = &request.base,
-                                       .key = update->minute > 0 ? arena_printf(arena, "replica %" PRId64 " %" PRId64,
-                                                                                update->instance, update->minute)
-                                                                 : NULL,
+                                       .key = run->key,
                                        .scheduled = update->minute > 0,
                                        .is_routine = update->minute == QUEUE_PACED,
                                        .wait_ms = SEND_MS};
@@ -68,20 +75,31 @@ static int request_update(const struct update *update, struct arena *arena)
     return status;
 }
 
+/* Only the request of a minute takes effect once, even if another leader repeats it. */
+static const char *make_key(const struct update *update, struct arena *arena)
+{
+    char unique[37];
+    uuid_new(unique);
+    return update->minute > 0 ? arena_printf(arena, "replica %" PRId64 " %" PRId64, update->instance, update->minute)
+                              : arena_strdup(arena, unique);
+}
+
 /* Copies the oldest waiting request. Without one, the sender is counted as ended. */
-static bool take_next(enum lane lane, struct update *out, struct arena *arena)
+static bool take_next(enum lane lane, struct run *out, struct arena *arena)
 {
     pthread_mutex_lock(&queue.lock);
     struct update *update = queue.first;
-    while (update != NULL && (update->runs || lane_of(update) != lane)) {
+    while (update != NULL && (update->run != NULL || lane_of(update) != lane)) {
         update = update->next;
     }
     if (update != NULL) {
-        *out = (struct update){.instance = update->instance,
-                               .project = arena_strdup(arena, update->project),
-                               .name = arena_strdup(arena, update->name),
-                               .minute = update->minute};
-        update->runs = true;
+        *out = (struct run){.update = {.instance = update->instance,
+                                       .project = arena_strdup(arena, update->project),
+                                       .name = arena_strdup(arena, update->name),
+                                       .minute = update->minute},
+                            .key = make_key(update, arena)};
+        out->request_id = self_request_id(out->key, arena);
+        update->run = out;
         update->minute = 0;
     } else {
         queue.senders[lane]--;
@@ -93,47 +111,51 @@ static bool take_next(enum lane lane, struct update *out, struct arena *arena)
 static void *sender_main(void *ud);
 
 /* The caller holds the lock. If no thread can be started, the entry waits for the next sender. */
-static void start_sender(const struct update *update)
+static void start_sender(enum lane lane)
 {
     static enum lane lanes[LANES] = {LANE_ORDINARY, LANE_PACED};
-    const enum lane lane = lane_of(update);
     if (queue.senders[lane] < SENDERS_MAX && background_start("replicas.send", sender_main, &lanes[lane]) == 0) {
         queue.senders[lane]++;
     }
 }
 
-/* A request that arrived meanwhile goes to the end of the list. */
-static void finish(const struct update *done)
+/* Releases the lock, which the caller holds. A request that arrived meanwhile goes to the end of the list. */
+static void finish_and_unlock(const struct run *run, bool is_updated)
 {
-    pthread_mutex_lock(&queue.lock);
-    struct update **at = link_of(done->instance);
+    const struct update done = run->update;
+    struct update **at = link_of(done.instance);
     struct update *update = *at;
-    covey_assert(update != NULL && update->runs);
+    covey_assert(update != NULL && update->run == run);
     *at = update->next;
     update->next = NULL;
-    update->runs = false;
-    if (update->minute != 0 && update->minute != done->minute) {
-        *link_of(done->instance) = update;
-        start_sender(update);
+    update->run = NULL;
+    if (update->minute != 0 && update->minute != done.minute) {
+        *link_of(done.instance) = update;
+        start_sender(lane_of(update));
     } else {
         free(update->project);
         free(update->name);
         free(update);
     }
     pthread_mutex_unlock(&queue.lock);
+    if (lane_of(&done) == LANE_PACED) {
+        pace_end(done.instance, is_updated ? PACE_UPDATED : PACE_FAILED, 0);
+    }
 }
 
 static void *sender_main(void *ud)
 {
     const enum lane lane = *(const enum lane *)ud;
     struct arena arena;
-    struct update update;
+    struct run run = {0};
     arena_init(&arena);
-    while (take_next(lane, &update, &arena)) {
-        const bool is_updated = background_pause(0) && request_update(&update, &arena) == STATUS_OK;
-        finish(&update);
-        if (lane == LANE_PACED) {
-            pace_end(update.instance, is_updated ? PACE_UPDATED : PACE_FAILED, 0);
+    while (!run.is_released && take_next(lane, &run, &arena)) {
+        const bool is_updated = background_pause(0) && request_update(&run, &arena) == STATUS_OK;
+        pthread_mutex_lock(&queue.lock);
+        if (run.is_released) {
+            pthread_mutex_unlock(&queue.lock);
+        } else {
+            finish_and_unlock(&run, is_updated);
         }
         arena_clear(&arena);
     }
@@ -147,8 +169,8 @@ static void set_request(struct update *update, const char *project, const char *
     update->project = xstrdup(project);
     update->name = xstrdup(name);
     update->minute = minute;
-    if (!update->runs) {
-        start_sender(update);
+    if (update->run == NULL) {
+        start_sender(lane_of(update));
     }
 }
 
@@ -176,4 +198,45 @@ bool replicas_queue_has(int64_t instance)
     const bool found = *link_of(instance) != NULL;
     pthread_mutex_unlock(&queue.lock);
     return found;
+}
+
+/* ---- the operation's side ---- */
+
+void replicas_queue_note_operation(int64_t instance, const char *request_id, const char *operation)
+{
+    pthread_mutex_lock(&queue.lock);
+    const struct update *update = *link_of(instance);
+    if (update != NULL && update->run != NULL && str_eq(update->run->request_id, request_id)) {
+        snprintf(update->run->operation, sizeof update->run->operation, "%s", operation);
+    }
+    pthread_mutex_unlock(&queue.lock);
+}
+
+/* The caller holds the lock. */
+static struct run *find_run(int64_t instance, const char *operation)
+{
+    const struct update *update = *link_of(instance);
+    return update != NULL && update->run != NULL && str_eq(update->run->operation, operation) ? update->run : NULL;
+}
+
+bool replicas_queue_awaits(int64_t instance, const char *operation)
+{
+    pthread_mutex_lock(&queue.lock);
+    const bool found = find_run(instance, operation) != NULL;
+    pthread_mutex_unlock(&queue.lock);
+    return found;
+}
+
+void replicas_queue_release(int64_t instance, const char *operation, bool is_updated)
+{
+    pthread_mutex_lock(&queue.lock);
+    struct run *run = find_run(instance, operation);
+    if (run == NULL) {
+        pthread_mutex_unlock(&queue.lock);
+        return;
+    }
+    run->is_released = true;
+    queue.senders[lane_of(&run->update)]--;
+    start_sender(lane_of(&run->update));
+    finish_and_unlock(run, is_updated);
 }

@@ -15,4 +15,10 @@ enum { /* instead of a minute */
 void replicas_queue_add(int64_t instance, const char *project, const char *name, int64_t minute);
 bool replicas_queue_has(int64_t instance);
 
+/* Before any update's operation runs. The queue recognizes its own request. */
+void replicas_queue_note_operation(int64_t instance, const char *request_id, const char *operation);
+bool replicas_queue_awaits(int64_t instance, const char *operation);
+/* If the queue awaits this operation, it goes on as if that had ended. `is_updated`: a usable replica is current. */
+void replicas_queue_release(int64_t instance, const char *operation, bool is_updated);
+
 #endif

@@ -4,6 +4,7 @@
 #include "proto/core/speedup.h"
 #include "queue.h"
 #include "replicas.h"
+#include "send_turn.h"
 #include "server/ha/evacuation/readiness.h"
 #include <pthread.h>
 #include <stdlib.h>
@@ -23,6 +24,13 @@ enum {
 int repair_find(struct sql *sql, const struct instance *instance, const struct online_members *online,
                 const struct replica_assessment *assessment, const char **need, struct arena *arena, struct error *err)
 {
+    return repair_find_beside(sql, instance, online, assessment, false, need, arena, err);
+}
+
+int repair_find_beside(struct sql *sql, const struct instance *instance, const struct online_members *online,
+                       const struct replica_assessment *assessment, bool skips_busy, const char **need,
+                       struct arena *arena, struct error *err)
+{
     const size_t wanted = replicas_wanted(instance);
     struct placement_query query;
     size_t holders = 0, others = 0, unfit = 0;
@@ -34,6 +42,10 @@ int repair_find(struct sql *sql, const struct instance *instance, const struct o
     placement_decide_in_turn(&query, &(uint64_t){0});
     for (const struct placement_member *member = query.members; member < query.members + query.count; member++) {
         const struct replica_status *status = replica_status_on(assessment, member->id);
+        if (skips_busy && replica_transfer_runs(instance_uuid(instance), member->id)) {
+            holders += member->verdict < VERDICT_REFUSED;
+            continue;
+        }
         if (member->verdict == VERDICT_UNFIT && status != NULL) {
             unfit++;
             if (status->needs_update && member->fit.need->kind != SOURCE_POOL) {
@@ -110,6 +122,16 @@ void repair_request(const struct instance *instance, const char *need, bool upda
     } else if (!updating && time_mono_ms() >= repair->next_ms) {
         repair->requested = true;
         replicas_queue_add(instance->id, instance->project, instance->name, QUEUE_REPAIR);
+    }
+    pthread_mutex_unlock(&repairs.lock);
+}
+
+void repair_keep(int64_t instance)
+{
+    pthread_mutex_lock(&repairs.lock);
+    struct repair *repair = find_repair(instance);
+    if (repair != NULL) {
+        repair->named = true;
     }
     pthread_mutex_unlock(&repairs.lock);
 }

@@ -38,10 +38,10 @@ int lease_await_end(uint64_t member, bool gone, struct error *err);
 /* The same for a member that is not barred. Fails if it gets another lease meanwhile. */
 int lease_await_expiry(uint64_t member, bool gone, struct error *err);
 
-/* ---- send.c: updates the replicas; the caller holds REPLICAS_LOCK for the instance's `uuid` ---- */
+/* ---- send.c: updates the replicas; the caller releases the turn afterwards ---- */
 
-int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, const char *uuid,
-                  struct error *err);
+struct replica_turn;
+int replicas_send(struct replica_turn *turn, const Covey__V1__InstanceReplicasRequest *request, struct error *err);
 
 /* ---- send_request.c ---- */
 

@@ -1,23 +1,18 @@
 /* Creates replicas. The instance's member takes hidden snapshots of the root and of the volumes that follow
  * (send_volumes.h). Each member that is to have a replica fetches them as differences to its former replica, together
- * with the snapshots that it lacks. One write per member replaces the former replica. On btrfs, ZFS and XFS the hidden
- * snapshots stay as long as a replica was made from them, because the next update is the difference to them.
+ * with the snapshots that it lacks (send_members.c). One write per member replaces the former replica. On btrfs, ZFS
+ * and XFS the hidden snapshots stay as long as a replica was made from them, because the next update is the difference.
  * An update that has nothing to send only advances the dates (idle.h). A repeated run discards what the earlier one
  * has fetched. Thread: an operation's. */
-#include "replicas.h"
+#include "sending.h"
 
-#include "hung_targets.h"
-#include "idle.h"
-#include "last_contents.h"
 #include "lost_replicas.h"
 #include "pace.h"
 #include "proto/rpc/account.h"
-#include "send_description.h"
-#include "send_hold.h"
+#include "queue.h"
 #include "send_place.h"
 #include "send_repair.h"
 #include "send_space.h"
-#include "send_volumes.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -32,56 +27,14 @@
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/lineages.h"
 #include "server/services/volumes/replica_exact.h"
+#include "setbacks.h"
 #include "verify.h"
 #include <stdlib.h>
 #include <string.h>
 
-typedef Covey__Internal__V1__InstanceSpec InstanceSpec;
-typedef Covey__Internal__V1__VolumeSpec VolumeSpec;
-
 enum {
     GUARD_MS = 10000,
     ATTEMPTS_MAX = 6, /* of an update whose instance changes each time; one move can cost two */
-};
-
-struct sending {
-    struct op *op;
-    const Covey__V1__InstanceReplicasRequest *request;
-    const char *uuid; /* of the instance whose lock the update has */
-    struct online_members online;
-    struct instance *instance;
-    InstanceSpec *spec;
-    struct snapshot *snapshots; /* those that users see */
-    size_t snapshot_count;
-    struct replica *replicas; /* the existing ones */
-    size_t replica_count;
-    struct replica_targets targets;
-    struct hung_targets hung;
-    struct idle_check idle;
-    struct last_contents contents;
-    char source[37]; /* the snapshot that is sent */
-    struct replica_date date;
-    const char *lineage; /* of that snapshot */
-    struct replica_sources sources;
-    const char *consistency;
-    struct sent_volumes volumes;
-    Covey__Internal__V1__SnapshotVolumeRequest snapshot;
-    struct job *job;
-    struct source_hold hold; /* while it lasts, so does the job */
-    bool sources_kept;       /* a replica was stored, and with it the hidden snapshots */
-    const char *culprit;     /* of the failure on a target, or NULL; see struct condition */
-    bool has_foreign;        /* a replica from which the instance is not known to descend */
-    bool may_repeat;
-    bool repeat; /* it has failed, because another operation has changed the instance */
-};
-
-/* The transfer to one member. */
-struct arriving {
-    struct transfer transfer;
-    struct sending *in;
-    struct instance there;
-    const struct replica *former; /* of the root volume, or NULL */
-    bool repairs;                 /* the former one is not exact, or the request distrusts it */
 };
 
 /* ---- the state ---- */
@@ -96,6 +49,19 @@ static int read_snapshots(struct sql *sql, void *ud, struct error *err)
     return sent_volumes_load_snapshots(sql, &in->volumes, err);
 }
 
+static void choose_recipients(struct sending *in)
+{
+    replica_recipients_choose(in->instance, &in->targets, pace_is_between_minutes(in->op, in->instance), in->failures,
+                              &in->recipients);
+    in->volumes.keeps_digests = in->recipients.busy != 0;
+}
+
+static int read_idle(struct sql *sql, void *ud, struct error *err)
+{
+    struct sending *in = ud;
+    return idle_check_load(sql, in->instance, &in->online, &in->recipients, op_arena(in->op), &in->idle, err);
+}
+
 static int read_state(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
@@ -105,7 +71,7 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     const struct instance *instance = in->instance;
-    if (!str_eq(instance_uuid(instance), in->uuid)) {
+    if (!str_eq(instance_uuid(instance), in->turn->uuid)) {
         return error_set(err, STATUS_ABORTED, "Another instance has taken the name meanwhile");
     }
     const struct replica_filter replicas = {.instance = instance->id};
@@ -121,13 +87,25 @@ static int read_state(struct sql *sql, void *ud, struct error *err)
     for (size_t i = 0; i < in->replica_count; i++) {
         in->has_foreign |= in->replicas[i].snapshot == 0 && replica_exceeds(&in->replicas[i], own);
     }
-    return idle_check_load(sql, instance, &in->online, &in->targets, arena, &in->idle, err);
+    in->failures = arena_alloc(arena, (in->targets.count + 1) * sizeof *in->failures);
+    choose_recipients(in);
+    return read_idle(sql, in, err);
+}
+
+const struct replica *sending_replica_on(const struct sending *in, uint64_t member, int64_t snapshot)
+{
+    for (size_t i = 0; i < in->replica_count; i++) {
+        if (in->replicas[i].member == member && in->replicas[i].snapshot == snapshot &&
+            in->replicas[i].pool_id == in->instance->pool_id) {
+            return &in->replicas[i];
+        }
+    }
+    return NULL;
 }
 
 /* ---- the source ---- */
 
-/* From now on, the instance's member runs it only under a lease, whose end a failover can wait for. */
-static int require_lease(const struct sending *in, struct error *err)
+int sending_require_lease(const struct sending *in, struct arena *arena, struct error *err)
 {
     const struct rpc_options options = {.timeout_ms = GUARD_MS};
     Covey__Internal__V1__ReplicatedInstance request = COVEY__INTERNAL__V1__REPLICATED_INSTANCE__INIT;
@@ -141,8 +119,8 @@ static int require_lease(const struct sending *in, struct error *err)
     }
     request.project = (char *)in->instance->project;
     request.name = (char *)in->instance->name;
-    const int status = rpc_unary(channel, "covey.internal.v1.Replicas", "GuardInstance", &request.base, &answer,
-                                 op_arena(in->op), &options, err);
+    const int status =
+        rpc_unary(channel, "covey.internal.v1.Replicas", "GuardInstance", &request.base, &answer, arena, &options, err);
     rpc_channel_unref(channel);
     return status;
 }
@@ -171,8 +149,9 @@ static int write_step(struct sending *in, const char *step, db_write_fn fn, stru
     return op_write(in->op, arena_printf(op_arena(in->op), "%s-%s", step, in->source), fn, in, NULL, err);
 }
 
-static bool has_moved(const struct instance *before, const struct instance *now)
+bool sending_has_moved(const struct sending *in, const struct instance *now)
 {
+    const struct instance *before = in->instance;
     return now->member != before->member || now->pool_id != before->pool_id || !str_eq(now->volume, before->volume);
 }
 
@@ -181,12 +160,11 @@ static int read_root(struct sql *sql, void *ud, struct error *err)
 {
     struct sending *in = ud;
     struct arena *arena = op_arena(in->op);
-    const struct instance *before = in->instance;
     struct instance *now = NULL;
-    if (instance_load_id(sql, before->id, arena, &now, err) != STATUS_OK) {
+    if (instance_load_id(sql, in->instance->id, arena, &now, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (has_moved(before, now)) {
+    if (sending_has_moved(in, now)) {
         return error_set(err, STATUS_ABORTED, "The instance was moved meanwhile");
     }
     in->instance = now;
@@ -286,224 +264,30 @@ static int keep_last_contents(struct sending *in, struct error *err)
     return in->contents.kept ? daemon_read(the_daemon, DB_LINEARIZABLE, read_snapshots, in, NULL, err) : STATUS_OK;
 }
 
-/* ---- one member ---- */
-
-/* Ignores what is in another pool than the instance. */
-static const struct replica *replica_on(const struct sending *in, uint64_t member, int64_t snapshot)
-{
-    for (size_t i = 0; i < in->replica_count; i++) {
-        if (in->replicas[i].member == member && in->replicas[i].snapshot == snapshot &&
-            in->replicas[i].pool_id == in->instance->pool_id) {
-            return &in->replicas[i];
-        }
-    }
-    return NULL;
-}
-
-/* The search after a recovery may find that the former replica is none. */
-static int check_former(struct sql *sql, const struct arriving *to, struct error *err)
-{
-    int64_t rows = 1;
-    if (unsearched_check_replica(sql, to->there.id, to->there.member, err) != STATUS_OK ||
-        (to->former != NULL && sql_get_int(sql, &rows, err, "SELECT count(*) FROM instances_replicas WHERE id = ?1",
-                                           "i", to->former->id) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return rows > 0 ? STATUS_OK : error_set(err, STATUS_ABORTED, "The former replica was dropped meanwhile");
-}
-
-static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    struct arriving *to = ud;
-    struct sending *in = to->in;
-    struct transfer *transfer = &to->transfer;
-    struct arena *arena = op_arena(in->op);
-    InstanceSpec *spec = NULL;
-    struct instance *now = NULL; /* nothing is sent for a deleted instance */
-    bool trusted = false;
-    if (instance_load_id(sql, in->instance->id, arena, &now, err) != STATUS_OK ||
-        check_former(sql, to, err) != STATUS_OK || replica_is_exact(sql, to->former, &trusted, err) != STATUS_OK ||
-        instance_agent_spec(sql, &to->there, arena, &spec, err) != STATUS_OK ||
-        transfer_from_member(sql, transfer, in->instance->member, snapshot_volume(in->source, in->spec, arena), err) !=
-            STATUS_OK) {
-        return (int)err->code;
-    }
-    /* The host knows a replica by a name that no instance can have. */
-    spec->project = (char *)default_project;
-    spec->name = arena_printf(arena, REPLICA_NAME_PREFIX "%s", transfer->id);
-    const struct copy_owner owner = {instance_uuid(&to->there), spec->project, spec->name, to->there.pool_id};
-    transfer_to_root(transfer, to->there.member, owner, spec, root_volume(spec, arena));
-    transfer->like = to->former != NULL ? replica_volume(transfer, to->former->volume) : NULL;
-    transfer->compare = to->repairs = !trusted || replica_predates_evidence(to->former) || in->request->read_all;
-    transfer->keep_base = true;
-    for (size_t i = 0; i < in->snapshot_count; i++) {
-        if (replica_on(in, to->there.member, in->snapshots[i].id) == NULL) {
-            transfer_add_snapshot(transfer, root_transfer_snapshot(&in->snapshots[i], in->spec, arena));
-        }
-    }
-    if (transfer_record(sql, transfer, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return sent_volumes_begin(sql, &in->volumes, to->there.member, err);
-}
-
-static int insert_replica(struct sql *sql, const struct arriving *to, const struct transfer_part *part,
-                          struct error *err)
-{
-    const struct replica row = {.instance = to->there.id,
-                                .snapshot = part->row,
-                                .member = to->there.member,
-                                .pool_id = to->there.pool_id,
-                                .volume = part->target->id,
-                                .lineage = to->in->lineage,
-                                .taken_ns = to->in->date.taken_ns,
-                                .ahead_ns = to->in->date.ahead_ns,
-                                .rest_mark = to->in->date.rest_mark,
-                                .fingerprint = to->in->idle.fingerprint,
-                                .empty_parts = to->in->contents.empty_parts,
-                                .consistency = part->row == 0 ? to->in->consistency : ""};
-    return replica_insert(sql, &row, true, err);
-}
-
-/* Drops the member's former root, and whatever it has in another pool. */
-static int drop_former(struct sql *sql, const struct arriving *to, struct error *err)
-{
-    int status = replica_check_unused(sql, to->in->op, instance_uuid(&to->there), to->there.member, err);
-    for (size_t i = 0; i < to->in->replica_count && status == STATUS_OK; i++) {
-        const struct replica *one = &to->in->replicas[i];
-        if (one->member == to->there.member && (one->snapshot == 0 || one->pool_id != to->there.pool_id)) {
-            status = replicas_drop(sql, &(struct replica_filter){.id = one->id}, err);
-        }
-    }
-    return status;
-}
-
-static int keep_sources(struct sql *sql, const struct arriving *to, struct error *err)
-{
-    const struct sending *in = to->in;
-    const struct replica_part root = {.instance = in->instance->id,
-                                      .kind = PART_SOURCE,
-                                      .member = in->instance->member,
-                                      .pool_id = in->instance->pool_id,
-                                      .volume = in->source,
-                                      .taken_ns = in->date.taken_ns};
-    if (replica_keeps_base(in->spec->pool) && (copy_claim(sql, in->source, op_uuid(in->op), err) != STATUS_OK ||
-                                               replica_part_add(sql, &root, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return sent_volumes_keep_sources(sql, &in->volumes, in->date.taken_ns, err);
-}
-
-/* The parts of the former replica are orphans now, and so is the snapshot that only it was made from. */
-static int store_parts(struct sql *sql, const struct arriving *to, struct error *err)
-{
-    const struct sending *in = to->in;
-    if (sent_volumes_arrived(sql, &in->volumes, in->date.taken_ns, err) != STATUS_OK ||
-        (!in->sources_kept && keep_sources(sql, to, err) != STATUS_OK)) {
-        return (int)err->code;
-    }
-    return replica_parts_drop_orphans(sql, in->instance->id, err);
-}
-
-static int write_arrived(struct sql *sql, void *ud, struct buf *result, struct error *err)
-{
-    const struct arriving *to = ud;
-    const struct transfer *transfer = &to->transfer;
-    struct instance *now = NULL;
-    if (instance_load_id(sql, to->there.id, op_arena(transfer->op), &now, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (replicas_wanted(now) == 0 || has_moved(to->in->instance, now)) {
-        return error_set(err, STATUS_ABORTED, "The instance was changed meanwhile");
-    }
-    if (replica_date_check(sql, now, &to->in->date, err) != STATUS_OK || drop_former(sql, to, err) != STATUS_OK ||
-        transfer_claim(sql, transfer, err) != STATUS_OK ||
-        insert_replica(sql, to, &transfer->volume, err) != STATUS_OK ||
-        source_places_record(sql, transfer->volume.target->id, to->in->sources, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    for (size_t i = 0; i < transfer->snapshot_count; i++) {
-        if (insert_replica(sql, to, &transfer->snapshots[i], err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return store_parts(sql, to, err);
-}
-
-static int fetch_root(struct transfer *transfer, struct error *err)
-{
-    const bool is_first = transfer->like == NULL;
-    if (replica_fetch(transfer, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    /* Without a former root the host has prepared a container, which a replica must not have. */
-    return is_first ? agent_forget_instance(to_agent_as_leader(transfer->member, op_arena(transfer->op), 0),
-                                            transfer->instance, NULL, err)
-                    : STATUS_OK;
-}
-
-static int repair_snapshots(const struct arriving *to, struct error *err)
-{
-    const struct sending *in = to->in;
-    for (size_t i = 0; i < in->snapshot_count && to->repairs; i++) {
-        const struct replica *copy = replica_on(in, to->there.member, in->snapshots[i].id);
-        VolumeSpec *source = snapshot_volume(in->snapshots[i].volume, in->spec, op_arena(in->op));
-        if (copy != NULL && replica_repair_snapshot(&to->transfer, source, copy->volume, err) != STATUS_OK) {
-            return (int)err->code;
-        }
-    }
-    return STATUS_OK;
-}
-
-static int send_again(void *ud, uint64_t member, struct error *err);
-
-static int send_to(struct sending *in, uint64_t member, bool makes_space, struct error *err)
-{
-    struct arriving to = {.in = in, .there = *in->instance, .former = replica_on(in, member, 0)};
-    if (last_contents_check_member(&in->contents, member, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    transfer_init(&to.transfer, in->op);
-    to.there.member = member;
-    to.there.volume = to.transfer.id;
-    if (transfer_write(&to.transfer, "coming", write_begin, &to, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (repair_snapshots(&to, err) != STATUS_OK || fetch_root(&to.transfer, err) != STATUS_OK ||
-        sent_volumes_fetch(&in->volumes, to.repairs, err) != STATUS_OK) {
-        const struct cramped_update update = {in->instance, to.former, &to.transfer, &in->volumes, &in->targets,
-                                              send_again,   in};
-        return makes_space ? cramped_update_retry(&update, err) : (int)err->code;
-    }
-    crash_point("replica:fetched");
-    if (source_hold_check(&in->hold, op_arena(in->op), err) != STATUS_OK || require_lease(in, err) != STATUS_OK ||
-        op_check_cancelled(in->op, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    replica_describe(&(struct fetched_replica){.instance = in->instance,
-                                               .snapshots = in->snapshots,
-                                               .snapshot_count = in->snapshot_count,
-                                               .former = in->replicas,
-                                               .former_count = in->replica_count,
-                                               .root = &to.transfer,
-                                               .volumes = &in->volumes,
-                                               .lineage = in->lineage,
-                                               .taken_ns = in->date.taken_ns,
-                                               .ahead_ns = in->date.ahead_ns,
-                                               .consistency = in->consistency});
-    if (transfer_write(&to.transfer, "arrived", write_arrived, &to, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    in->sources_kept = true;
-    return STATUS_OK;
-}
-
-static int send_again(void *ud, uint64_t member, struct error *err)
-{
-    return send_to(ud, member, false, err);
-}
-
 /* ---- all members ---- */
+
+/* A later update may have chosen the member, after this one has passed its turn. */
+static int drop_if_surplus(struct sql *sql, const struct sending *in, const struct replica *one, struct error *err)
+{
+    const bool is_own = one->member == in->instance->member; /* the instance has moved there */
+    int64_t later = 0;
+    if (members_contain(in->targets.members, in->targets.count, one->member) ||
+        (in->targets.suitable_count < in->targets.wanted && !is_own) ||
+        (one->state == REPLICA_HELD && !in->request->read_all) || replica_transfer_runs(in->turn->uuid, one->member) ||
+        unsearched_check_replica(sql, in->instance->id, one->member, ERROR_IGNORED) != STATUS_OK ||
+        replica_check_unused(sql, in->op, in->turn->uuid, one->member, ERROR_IGNORED) != STATUS_OK ||
+        last_contents_check_member(&in->contents, one->member, ERROR_IGNORED) != STATUS_OK) {
+        return STATUS_OK;
+    }
+    if (in->has_passed && sql_get_int(sql, &later, err,
+                                      "SELECT count(*) FROM instances_replicas WHERE instance_id = ?1 AND node_id = ?2"
+                                      " AND (taken_date > ?3 OR state = ?4)",
+                                      "iiii", in->instance->id, (int64_t)one->member, in->date.taken_ns,
+                                      (int64_t)REPLICA_HELD) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return later > 0 ? STATUS_OK : replicas_drop(sql, &(struct replica_filter){.id = one->id}, err);
+}
 
 static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
@@ -512,24 +296,27 @@ static int write_surplus_dropped(struct sql *sql, void *ud, struct buf *result, 
     if (status == STATUS_OK && in->request->read_all) { /* a member that is down has kept its replica */
         status = replicas_release(sql, in->instance->id, err);
     }
-    /* drops those on members that are no longer targets */
     for (size_t i = 0; i < in->replica_count && status == STATUS_OK; i++) {
-        const bool stays =
-            (in->replicas[i].state == REPLICA_HELD && !in->request->read_all) ||
-            unsearched_check_replica(sql, in->instance->id, in->replicas[i].member, ERROR_IGNORED) != STATUS_OK ||
-            replica_check_unused(sql, in->op, instance_uuid(in->instance), in->replicas[i].member, ERROR_IGNORED) !=
-                STATUS_OK ||
-            last_contents_check_member(&in->contents, in->replicas[i].member, ERROR_IGNORED) != STATUS_OK ||
-            members_contain(in->targets.members, in->targets.count, in->replicas[i].member);
-        const bool own = in->replicas[i].member == in->instance->member; /* the instance has moved there */
-        status = stays || (in->targets.suitable_count < in->targets.wanted && !own)
-                     ? status
-                     : replicas_drop(sql, &(struct replica_filter){.id = in->replicas[i].id}, err);
+        status = drop_if_surplus(sql, in, &in->replicas[i], err);
     }
     if (status != STATUS_OK) {
         return status;
     }
     return replica_parts_drop_orphans(sql, in->instance->id, err);
+}
+
+/* Fails if another update has reported a failure since this one began. */
+static int read_no_later_failure(struct sql *sql, void *ud, struct error *err)
+{
+    const struct sending *in = ud;
+    const char *url = instance_url(op_arena(in->op), "instances", in->instance->project, in->instance->name);
+    int64_t count = 0;
+    if (sql_get_int(sql, &count, err,
+                    "SELECT count(*) FROM warnings WHERE type_code = ?1 AND entity = ?2 AND last_seen_date > ?3", "isi",
+                    (int64_t)WARNING_REPLICAS_MISSING, url, in->date.taken_ns - in->date.ahead_ns) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return count == 0 ? STATUS_OK : error_set(err, STATUS_ABORTED, "The warning is of a later update");
 }
 
 static void update_warning(const struct sending *in, const struct error *failure)
@@ -568,7 +355,7 @@ static int read_repeat(struct sql *sql, void *ud, struct error *err)
     struct sending *in = ud;
     struct instance *now = NULL;
     int status = instance_load_id(sql, in->instance->id, op_arena(in->op), &now, err);
-    in->repeat = status == STATUS_OK && (in->repeat || has_moved(in->instance, now));
+    in->repeat = status == STATUS_OK && (in->repeat || sending_has_moved(in, now));
     for (size_t i = 0; i < in->snapshot_count && status == STATUS_OK && !in->repeat; i++) {
         int64_t count = 0;
         status = sql_get_int(sql, &count, err, "SELECT count(*) FROM instances_snapshots WHERE id = ?1", "i",
@@ -614,16 +401,38 @@ static const char *blame_target(const struct sending *in, size_t index, struct e
     return is_silent ? culprit_member(name, op_arena(in->op)) : NULL;
 }
 
-/* One member's full pool does not keep the others from having theirs. */
-static int send_to_targets(struct sending *in, struct error *err)
+/* Another update may replace the hidden snapshots as bases while a slow member still reads them. */
+static struct copies_pin *pin_sources(const struct sending *in)
 {
-    if (require_lease(in, err) != STATUS_OK) {
+    const char **ids = (const char **)arena_alloc(op_arena(in->op), (in->volumes.count + 1) * sizeof(void *));
+    for (size_t i = 0; i < in->volumes.count; i++) {
+        ids[i] = in->volumes.items[i].source->id;
+    }
+    ids[in->volumes.count] = in->source;
+    return copies_pin(ids, in->volumes.count + 1);
+}
+
+/* The failures of single members are not its result. */
+static int send_to_recipients(struct sending *in, struct error *err)
+{
+    if (sending_require_lease(in, op_arena(in->op), err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (send_space_plan(in)) {
+        choose_recipients(in);
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_idle, in, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+    }
+    if (in->recipients.count == 0) {
+        return STATUS_OK;
     }
     in->idle.op = in->op;
     idle_checks_run(&in->idle, 1, TRANSFER_MS, op_arena(in->op));
     if (in->idle.unchanged && !in->request->read_all) {
-        return write_step(in, "confirmed", write_confirmed, err);
+        const int status = write_step(in, "confirmed", write_confirmed, err);
+        in->is_updated = status == STATUS_OK && in->recipients.suitable_count > 0;
+        return status;
     }
     if (op_check_cancelled(in->op, err) != STATUS_OK || check_not_held(in, err) != STATUS_OK ||
         snapshot_source(in, err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK ||
@@ -631,54 +440,101 @@ static int send_to_targets(struct sending *in, struct error *err)
         keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct error first = ERROR_INIT;
-    for (size_t i = 0; i < in->targets.count && !transfer_will_resume(&first) && first.code != STATUS_CANCELLED; i++) {
-        struct error why = ERROR_INIT;
-        if (send_to(in, in->targets.members[i], true, &why) != STATUS_OK &&
-            (!hung_targets_contain(&in->hung, in->targets.members[i]) || why.code != STATUS_FAILED_PRECONDITION) &&
-            (first.code == STATUS_OK || transfer_will_resume(&why) || why.code == STATUS_CANCELLED)) {
-            first = why;
-            in->culprit = blame_target(in, i, &first);
+    sending_serve_members(in);
+    return STATUS_OK;
+}
+
+/* Of several failures, the one with the highest rank decides how the update goes on. */
+static int rank_failure(const struct error *failure)
+{
+    if (transfer_will_resume(failure) || failure->code == STATUS_CANCELLED) {
+        return 3;
+    }
+    return failure->code == STATUS_ABORTED ? 2 : failure->code != STATUS_OK;
+}
+
+/* Returns whether a transfer of this attempt has failed. */
+static bool review_targets(struct sending *in, struct error *first)
+{
+    bool has_failed = false;
+    for (size_t i = 0; i < in->targets.count; i++) {
+        const uint64_t member = in->targets.members[i];
+        struct error *why = &in->failures[i];
+        if (why->code == STATUS_OK ||
+            (hung_targets_contain(&in->hung, member) && why->code == STATUS_FAILED_PRECONDITION)) {
+            continue;
+        }
+        has_failed |= members_contain(in->recipients.members, in->recipients.count, member);
+        if (why->code == STATUS_RESOURCE_EXHAUSTED) {
+            send_space_relieve(in, i);
+        } else if (rank_failure(why) == 1) {
+            setback_store(in->instance, member, &(struct setback){.failure = *why});
+        }
+        if (rank_failure(why) > rank_failure(first)) {
+            *first = *why;
+            in->culprit = blame_target(in, i, first);
         }
     }
-    *err = first;
-    return (int)first.code;
+    return has_failed;
 }
 
 /* Returns whether `first` has no other failure than that a member was left out, and another replica is current. */
 static bool send_to_working_targets(struct sending *in, struct error *first)
 {
-    in->culprit = NULL;
     in->hung = (struct hung_targets){.instance = in->instance, .volumes = &in->volumes, .targets = &in->targets};
     if (in->targets.count > 0) {
         hung_targets_watch(&in->hung);
-        send_to_targets(in, first);
+        send_to_recipients(in, first);
         hung_targets_unwatch();
     }
     if (in->hold.call != NULL) {
         source_hold_end(&in->hold);
         job_end(&in->job);
     }
-    if (first->code != STATUS_OK || in->targets.left_out == NULL) {
+    if (first->code != STATUS_OK || review_targets(in, first)) {
         return false;
     }
-    error_set(first, STATUS_FAILED_PRECONDITION, "Failed to update the replica on %s", in->targets.left_out);
-    in->culprit = in->targets.left_out_culprit;
-    return in->sources_kept || in->idle.unchanged;
+    if (first->code == STATUS_OK && in->targets.left_out != NULL) {
+        error_set(first, STATUS_FAILED_PRECONDITION, "Failed to update the replica on %s", in->targets.left_out);
+        in->culprit = in->targets.left_out_culprit;
+    }
+    return rank_failure(first) == 1 && in->is_updated;
+}
+
+static int report_failure(struct sending *in, const struct error *first, struct error *err)
+{
+    in->repeat = first->code == STATUS_ABORTED; /* if the read fails, the first failure is reported */
+    const bool is_deleted =
+        daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
+    in->repeat = in->repeat && in->may_repeat;
+    if (in->repeat) {
+        return STATUS_OK;
+    }
+    if (!is_deleted) {
+        update_warning(in, first);
+    }
+    if (in->is_updated) { /* one member's failure must not slow the pace of the others */
+        replicas_queue_release(in->instance->id, op_uuid(in->op), true);
+    }
+    *err = *first;
+    return (int)first->code;
 }
 
 static int send_all(struct sending *in, struct error *err)
 {
     struct error first = ERROR_INIT;
+    struct copies_pin *pin = pin_sources(in);
     const bool is_partial = send_to_working_targets(in, &first);
+    copies_unpin(&pin);
     if (transfer_will_resume(&first)) {
         *err = first;
         return (int)first.code; /* the next run starts again */
     }
-    int status = first.code == STATUS_OK ? write_step(in, "sent", write_surplus_dropped, err)
-                                         : write_step(in, "not-sent", write_forget, err);
+    const bool is_complete = first.code == STATUS_OK && in->recipients.count == in->targets.count;
+    const int status = is_complete ? write_step(in, "sent", write_surplus_dropped, err)
+                                   : write_step(in, "not-sent", write_forget, err);
     hung_targets_remove_copies(&in->hung);
-    /* A failure would slow the pace of the other replicas. The update of each minute reports it. */
+    /* The update of each minute reports the members that are left out. */
     if (status != STATUS_OK || (is_partial && pace_is_between_minutes(in->op, in->instance))) {
         return status;
     }
@@ -686,23 +542,17 @@ static int send_all(struct sending *in, struct error *err)
         *err = first;
         return STATUS_CANCELLED;
     }
-    bool is_deleted = false;
-    if (first.code != STATUS_OK) { /* if the read fails, the first failure is reported */
-        in->repeat = first.code == STATUS_ABORTED;
-        is_deleted = daemon_read(the_daemon, DB_LINEARIZABLE, read_repeat, in, NULL, ERROR_IGNORED) == STATUS_NOT_FOUND;
-        in->repeat = in->repeat && in->may_repeat;
+    if (first.code != STATUS_OK) {
+        return report_failure(in, &first, err);
     }
-    if (in->repeat) {
-        return STATUS_OK;
+    if (!is_complete && !in->is_updated) {
+        replicas_queue_release(in->instance->id, op_uuid(in->op), false);
     }
-    if (!is_deleted) {
+    if (is_complete && (!in->has_passed || daemon_read(the_daemon, DB_LOCAL, read_no_later_failure, in, NULL,
+                                                       ERROR_IGNORED) == STATUS_OK)) {
         update_warning(in, &first);
     }
-    if (first.code == STATUS_OK) {
-        return STATUS_OK;
-    }
-    *err = first;
-    return (int)err->code;
+    return STATUS_OK;
 }
 
 /* An upgrade leaves such replicas, if it cannot tell whether they are newer than the last failover's. */
@@ -738,17 +588,32 @@ static int load_state(struct sending *in, struct error *err)
     return daemon_read(the_daemon, DB_LINEARIZABLE, read_state, in, NULL, err);
 }
 
-/* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule. */
-int replicas_send(struct op *op, const Covey__V1__InstanceReplicasRequest *request, const char *uuid, struct error *err)
+/* A move may have brought the instance to the member of a replica, so the update must not be left to the schedule.
+ * A user's request also covers a member that is busy with an earlier update, but serves the others first. */
+int replicas_send(struct replica_turn *turn, const Covey__V1__InstanceReplicasRequest *request, struct error *err)
 {
-    for (int attempt = 1;; attempt++) {
-        struct sending in = {.op = op, .request = request, .uuid = uuid, .may_repeat = attempt < ATTEMPTS_MAX};
+    bool has_served = false;
+    for (int attempt = 1;;) {
+        struct sending in = {.op = turn->op,
+                             .request = request,
+                             .turn = turn,
+                             .retries_setbacks = !turn->is_automatic && attempt == 1 && !has_served,
+                             .may_repeat = attempt < ATTEMPTS_MAX};
         uuid_new(in.source);
-        if (load_state(&in, err) != STATUS_OK || send_all(&in, err) != STATUS_OK) {
+        if (replica_turn_take(turn, err) != STATUS_OK || load_state(&in, err) != STATUS_OK ||
+            ((!has_served || in.recipients.busy == 0) && send_all(&in, err) != STATUS_OK)) {
             return (int)err->code;
         }
-        if (!in.repeat) {
+        if (in.repeat) {
+            attempt++;
+            continue;
+        }
+        if (turn->is_automatic || in.recipients.busy == 0) {
             return STATUS_OK;
+        }
+        has_served = true;
+        if (replica_turn_await(turn, in.recipients.busy, err) != STATUS_OK) {
+            return (int)err->code;
         }
     }
 }

@@ -1,35 +1,8 @@
 /* The request for an update of an instance's replicas, and its operation. send.c does the work. */
 #include "replicas.h"
 
-#include "server/core/base/names.h"
-#include "server/core/operations/interrupt.h"
-
-enum { TURN_MS = 24 * 3600 * 1000, TURN_POLL_MS = 100 };
-
-int replicas_lock(const char *uuid, struct error *err)
-{
-    const int64_t until_ms = time_mono_ms() + TURN_MS;
-    while (name_lock(REPLICAS_LOCK, uuid, ERROR_IGNORED) != STATUS_OK) { /* each try waits */
-        if (!daemon_leads(the_daemon)) {
-            return error_set(err, STATUS_UNAVAILABLE, "This member is no longer the leader");
-        }
-        if (time_mono_ms() >= until_ms) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "Another update or verification of the instance's replicas has run for more than a day");
-        }
-    }
-    return STATUS_OK;
-}
-
-/* Unlike the wait for the lock itself, this one can be cancelled. */
-static int await_turn(const struct op *op, const char *uuid, struct error *err)
-{
-    const int64_t until_ms = time_mono_ms() + TURN_MS;
-    while (name_locked(REPLICAS_LOCK, uuid) && !op_cancelled(op) && daemon_leads(the_daemon) &&
-           time_mono_ms() < until_ms && background_pause(TURN_POLL_MS)) {
-    }
-    return op_check_cancelled(op, err) == STATUS_OK ? replicas_lock(uuid, err) : (int)err->code;
-}
+#include "queue.h"
+#include "send_turn.h"
 
 static int replicate_run(struct op *op, struct error *err)
 {
@@ -40,12 +13,15 @@ static int replicate_run(struct op *op, struct error *err)
     }
     struct instance *instance = NULL;
     if (instance_find(project_or_default(request->project), request->instance, op_arena(op), &instance, NULL, err) !=
-            STATUS_OK ||
-        await_turn(op, instance_uuid(instance), err) != STATUS_OK) { /* scheduled and requested runs take turns */
+        STATUS_OK) {
         return (int)err->code;
     }
-    const int status = replicas_send(op, request, instance_uuid(instance), err);
-    name_unlock(REPLICAS_LOCK, instance_uuid(instance));
+    struct replica_turn turn = {.op = op,
+                                .instance = instance->id,
+                                .uuid = instance_uuid(instance),
+                                .is_automatic = replicas_queue_awaits(instance->id, op_uuid(op))};
+    const int status = replicas_send(&turn, request, err);
+    replica_turn_release(&turn);
     return status;
 }
 
@@ -60,7 +36,7 @@ static const struct op_kind replicate_kind = {.type = KIND_REPLICATE,
 
 struct replication_request {
     const Covey__V1__InstanceReplicasRequest *request;
-    const char *project;
+    const char *project, *id;
     struct arena *arena;
     struct instance *instance;
 };
@@ -81,11 +57,20 @@ static int check_request(struct sql *sql, void *ud, struct error *err)
                            "The instance has no replicas: " REPLICA_MEMBERS " is not set");
 }
 
+static int tell_queue(struct sql *sql, void *ud, const char *uuid, struct error *err)
+{
+    const struct replication_request *in = ud;
+    replicas_queue_note_operation(in->instance->id, in->id, uuid);
+    return STATUS_OK;
+}
+
 int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceReplicasRequest *request,
                              Covey__V1__Operation **response, struct error *err, void *ud)
 {
-    struct replication_request in = {
-        .request = request, .project = project_or_default(request->project), .arena = rpc_arena(call)};
+    struct replication_request in = {.request = request,
+                                     .project = project_or_default(request->project),
+                                     .id = rpc_request_id(call),
+                                     .arena = rpc_arena(call)};
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_request, &in, NULL, err);
     if (checks == STATUS_OK) {
         checks = instance_reachable(in.instance, err);
@@ -94,7 +79,9 @@ int update_instance_replicas(struct rpc_call *call, const Covey__V1__InstanceRep
                                .project = in.project,
                                .member = in.instance != NULL ? in.instance->member : 0,
                                .resources_json = instance_resources(in.arena, in.project, request->instance),
-                               .request = &request->base};
+                               .request = &request->base,
+                               .prepare = tell_queue,
+                               .ud = &in};
     return op_create_checked(call, &op, checks, response, err);
 }
 

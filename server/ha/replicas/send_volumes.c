@@ -169,6 +169,20 @@ void sent_volumes_add_to(const struct sent_volumes *volumes, SnapshotRequest *re
     }
 }
 
+/* The snapshot has no record if another replica has kept it. It is marked for removal if that replica has been replaced
+ * since, but still exists, because the update has pinned it. */
+int replica_source_keep(struct sql *sql, const Covey__Internal__V1__PoolSpec *pool, const struct replica_part *source,
+                        struct error *err)
+{
+    if (!replica_keeps_base(pool)) {
+        return STATUS_OK;
+    }
+    if (sql_exec(sql, err, "DELETE FROM volume_copies WHERE volume = ?1", "s", source->volume) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return sql_changes(sql) > 0 ? replica_part_add(sql, source, err) : STATUS_OK;
+}
+
 int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volumes, int64_t taken_ns, struct error *err)
 {
     for (size_t i = 0; i < volumes->count; i++) {
@@ -180,9 +194,7 @@ int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volume
                                           .pool_id = one->volume->pool_id,
                                           .volume = one->source->id,
                                           .taken_ns = taken_ns};
-        if (replica_keeps_base(one->live->pool) &&
-            (copy_claim(sql, part.volume, op_uuid(volumes->op), err) != STATUS_OK ||
-             replica_part_add(sql, &part, err) != STATUS_OK)) {
+        if (replica_source_keep(sql, one->live->pool, &part, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

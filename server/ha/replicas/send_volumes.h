@@ -12,7 +12,7 @@ struct sent_volume {
     Covey__Internal__V1__VolumeSpec *source; /* the hidden snapshot that is sent */
     struct volume_snapshot *snapshots;       /* those that users see */
     size_t snapshot_count;
-    struct transfer transfer; /* to the member whose turn it is */
+    struct transfer transfer; /* to one member; each has its own copy of this struct */
 };
 struct sent_volumes {
     struct op *op;
@@ -21,6 +21,7 @@ struct sent_volumes {
     struct sent_volume *items;
     size_t count;
     struct replica_parts parts; /* the existing ones */
+    bool keeps_digests;         /* an earlier update is still sending, so its digests have no replica yet */
 };
 
 /* Inside a transaction. */
@@ -37,10 +38,13 @@ void sent_volumes_claim(const struct sent_volumes *volumes, struct job_request *
 int sent_volumes_record_sources(struct sql *sql, const struct sent_volumes *volumes, struct error *err);
 /* Adds the volumes to the request for the root's snapshot. */
 void sent_volumes_add_to(const struct sent_volumes *volumes, Covey__Internal__V1__SnapshotVolumeRequest *request);
-/* Inside a write: keeps the hidden snapshots that are bases, with the first replica that was made from them. */
+/* Inside a write: keeps the hidden snapshots that are bases, with each replica that was made from them. */
 int sent_volumes_keep_sources(struct sql *sql, const struct sent_volumes *volumes, int64_t taken_ns, struct error *err);
+/* The same for one of them, or for that of the root. */
+int replica_source_keep(struct sql *sql, const Covey__Internal__V1__PoolSpec *pool, const struct replica_part *source,
+                        struct error *err);
 
-/* For each member in turn: a write that plans the transfers, the transfers, and a write that stores the result. */
+/* For each member: a write that plans the transfers, the transfers, and a write that stores the result. */
 int sent_volumes_begin(struct sql *sql, struct sent_volumes *volumes, uint64_t member, struct error *err);
 /* `repairs` says that the former copies and their snapshots may be wrong. */
 int sent_volumes_fetch(struct sent_volumes *volumes, bool repairs, struct error *err);

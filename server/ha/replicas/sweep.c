@@ -7,6 +7,7 @@
 #include "pace.h"
 #include "queue.h"
 #include "repair.h"
+#include "send_turn.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/facts.h"
@@ -47,6 +48,7 @@ struct due {
     int64_t minute;   /* of its schedule, or 0 */
     const char *need; /* see repair.h */
     bool updating;
+    bool trails; /* an update has passed its turn, and is still sending to a slow member */
 };
 
 struct sweep {
@@ -194,16 +196,20 @@ static int check_instance(struct sql *sql, struct sweep *in, const struct instan
         !str_empty(shutdown.run)) { /* a member that shuts down requests the last update itself */
         return STATUS_OK;
     }
+    for (size_t i = 0; i < in->online.count && !due.updating; i++) {
+        due.trails |= replica_transfer_runs(instance_uuid(one), in->online.ids[i]);
+    }
     if (follow_schedule(sql, in, &assessment, &due, scratch, err) != STATUS_OK ||
-        repair_find(sql, one, &in->online, &assessment, &due.need, scratch, err) != STATUS_OK ||
-        (due.need == NULL && warned != NULL && review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
+        repair_find_beside(sql, one, &in->online, &assessment, due.trails, &due.need, scratch, err) != STATUS_OK ||
+        (due.need == NULL && warned != NULL && !due.trails &&
+         review_warning(sql, in, warned, &due, scratch, err) != STATUS_OK)) {
         return (int)err->code;
     }
     if (due.need != NULL) { /* a move, a member's return or another change makes a new attempt worthwhile */
         due.need = arena_printf(&in->arena, "%s %zu %" PRId64 " %s", one->member_name,
                                 in->online.count - in->online.lost_count, assessment.changed_ns, due.need);
     }
-    if (due.minute != 0 || due.need != NULL) {
+    if (due.minute != 0 || due.need != NULL || due.trails) {
         in->due = arena_grow(&in->arena, in->due, in->due_count, sizeof due);
         in->due[in->due_count++] = due;
     }
@@ -459,7 +465,7 @@ static void request_updates(const struct sweep *in)
     struct idle_round *round = NULL;
     for (size_t i = 0; i < in->due_count; i++) {
         const struct due *due = &in->due[i];
-        if (due->need == NULL && !due->updating) {
+        if (due->minute != 0 && due->need == NULL && !due->updating) {
             const struct instance *one = due->instance;
             idle_round_add(&round, one->member, ROUND_MINUTE,
                            (struct idle_due){one->id, due->minute, one->project, one->name});
@@ -468,6 +474,8 @@ static void request_updates(const struct sweep *in)
         }
         if (due->need != NULL) {
             repair_request(due->instance, due->need, due->updating || due->minute != 0);
+        } else if (due->trails) {
+            repair_keep(due->instance->id);
         }
     }
     idle_round_start(round);

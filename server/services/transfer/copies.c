@@ -252,7 +252,10 @@ static int read_owners(struct sql *sql, void *ud, struct error *err)
 {
     struct pool_owners *in = ud;
     struct sql_stmt *s =
-        sql_query(sql, "SELECT DISTINCT uuid FROM volume_copies WHERE storage_pool_id = ?1", "i", in->pool);
+        sql_query(sql,
+                  "SELECT uuid FROM volume_copies WHERE storage_pool_id = ?1 UNION SELECT uuid || '/' || node_id"
+                  " FROM volume_copies WHERE storage_pool_id = ?1 ORDER BY 1 DESC",
+                  "i", in->pool);
     while (sql_next(s)) {
         in->uuids = arena_grow(&in->arena, in->uuids, in->count, sizeof(void *));
         in->uuids[in->count++] = arena_strdup(&in->arena, sql_text(s, 0));
@@ -260,8 +263,8 @@ static int read_owners(struct sql *sql, void *ud, struct error *err)
     return sql_done(s, err);
 }
 
-/* A replica update outlasts its deleted instance, and the volumes that it reads cannot be removed meanwhile. The
- * deletion of the pool reports whatever remains. */
+/* A replica update outlasts its deleted instance, and the volumes that it reads cannot be removed meanwhile. While it
+ * waits for a slow member, it has only the lock UUID/MEMBER. The deletion of the pool reports whatever remains. */
 void copies_remove_in(int64_t pool)
 {
     struct pool_owners in = {.pool = pool};

@@ -1,4 +1,5 @@
 """Instances that accept a loss of seconds: their updates, what those leave out, and what is reported."""
+import concurrent.futures
 import contextlib
 import json
 import mmap
@@ -11,6 +12,7 @@ from collections.abc import Iterator
 
 import machines
 from harness import Cluster, Member, main, test, volumes_in, wait_until
+from held_jobs import Lab
 from leftovers import power_off
 from moving import create_pool
 from replicated import HEALING, SECONDS, create, fails, locations, problems, replicas, shell, start_cluster
@@ -141,8 +143,8 @@ def commands_work_between_frequent_updates() -> None:
 @test(600, cost="long")
 def slow_link_slows_updates_and_is_reported() -> None:
     cluster, home = start_protected("xfs")
-    change_mib, link_mbit = 4, 16
-    sending_seconds = 2 * change_mib * 8 // link_mbit  # at least, for two replicas
+    change_mib, link_mbit = 8, 16
+    sending_seconds = change_mib * 8 // link_mbit  # at least, for the first replica
     subprocess.run(f"tc qdisc add dev lo root tbf rate {link_mbit}mbit burst 256kb latency 50ms".split(), check=True)
     home.covey("exec", "db", "--", "setsid", "sh", "-c",
                f"while dd if=/dev/urandom of=/table bs=1M count={change_mib} conv=notrunc; do sleep 1; done "
@@ -154,15 +156,72 @@ def slow_link_slows_updates_and_is_reported() -> None:
     # A change waits for the update that has just missed it, for a rest that is as long, and for its own update.
     wait_until(lambda: reported_seconds() >= 3 * sending_seconds, 3 * SECONDS, "the doctor's report", every=1)
     wait_until(lambda: "do not keep up" in doctor(home), SECONDS, "the doctor's text", every=1)
-    shown = " ".join(home.covey("info", "db").stdout.split())
-    amount, unit = re.findall(r"within 5 s of a change, but that has lately taken up to (\d+) (s|min)", shown)[0]
-    assert unit == "min" or int(amount) >= 3 * sending_seconds, shown
+
+    def shows_loss() -> bool:
+        shown = " ".join(home.covey("info", "db").stdout.split())
+        found = re.findall(r"within 5 s of a change, but that has lately taken up to (\d+) (s|min)", shown)
+        return any(unit == "min" or int(amount) >= 3 * sending_seconds for amount, unit in found)
+    wait_until(shows_loss, SECONDS, "the loss in `covey info`", every=1)
     shell(home, "db", "echo late >/file")
     await_copy(cluster[2], "late")
 
     subprocess.run("tc qdisc del dev lo root".split(), check=True)
     home.covey("restart", "--force", "db")
     wait_until(lambda: not problems(home, "replica"), 2 * SECONDS, "the end of the report", every=1)
+
+
+@test(900, cost="long")
+def slow_member_does_not_delay_the_other_replica() -> None:
+    lab = Lab("btrfs")
+    fast, home, slow = lab.cluster
+    fast.covey("cluster", "unset", fast.name, "scheduler.instance")
+    create(home, "db", "--volume", "pool/files:/files", count=0)
+    home.covey("start", "db")
+    protect(home, "db")
+
+    def date_on(member: Member) -> str:
+        return replicas(fast, "db")[member.name]["taken_at"]
+
+    def count_streams(kind: str = "") -> int:
+        return len(re.findall(rf" stream\.sent bytes=\d+ {kind}", pathlib.Path(home.logfile).read_text("utf-8")))
+
+    def check_pace() -> None:
+        changes, began = 5, time.monotonic()
+        for _ in range(changes):
+            before = date_on(fast)
+            shell(home, "db", "date >>/file; date >>/files/file")
+            wait_until(lambda: date_on(fast) != before, SECONDS, "the update of the fast replica")
+        assert 2 + (time.monotonic() - began) // 60 < changes, "the changes have only arrived with each minute"
+
+    def await_equal_replicas() -> None:
+        wait_until(lambda: len(replica_dates(fast)) == 1, 2 * SECONDS, "the slow replica's catching up")
+        assert fast.covey("replica", "verify", "db").stdout.count(": equal\n") == 4
+
+    await_idle_checks(fast)
+    whole = count_streams("difference=0")
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        with lab.slow_link():
+            sent = lab.sent_to_target()
+            shell(home, "db", "head -c 60000000 /dev/urandom >/large")  # for eight minutes
+            wait_until(lambda: lab.sent_to_target() > sent + 150000, SECONDS, "the slow transfer")
+            old = date_on(slow)
+            check_pace()
+            await_idle_checks(fast)  # so the slow member causes no snapshots
+            before = date_on(fast)
+            update = threads.submit(fast.covey, "replica", "update", "db", seconds=4 * SECONDS)
+            wait_until(lambda: date_on(fast) != before, SECONDS, "the requested update of the fast replica")
+            assert date_on(slow) == old and not update.done()
+        update.result()
+    assert date_on(slow) > before
+    await_equal_replicas()
+    assert count_streams("difference=0") == whole
+
+    lab.cluster.cut_between([home], [slow])
+    check_pace()
+    wait_until(lambda: 'Instance "db"' in doctor(fast), 2 * SECONDS, "the doctor's report", every=1)
+    check_pace()
+    lab.cluster.heal()
+    await_equal_replicas()
 
 
 @contextlib.contextmanager

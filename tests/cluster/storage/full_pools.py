@@ -174,13 +174,83 @@ def superseded_replica_gives_way_to_smaller_one() -> None:
     home, other, _ = start_with_log("xfs", 2)
     fill_pool(other)
     shell(home, "db", f"rm /log; head -c {20 * MIB} /dev/urandom >/large")
-    for _ in range(2):  # the other replica may get its update only after the first failure
-        home.covey("replica", "update", "db", check=False)
+    home.covey("replica", "update", "db", check=False)
     await_space(other, 25)
     home.covey("doctor", check=False)  # it measures the pools
     wait_until(lambda: len(replicas(home, "db")) == 2, 2 * SECONDS, "the new replica")
     wait_for_updates(home)
     assert "differ" not in home.covey("replica", "verify", "db").stdout
+
+
+@test(500, cost="long")
+def one_of_two_equal_replicas_gives_way() -> None:
+    home, *holders = start_with_log("xfs", 2)
+    for holder in holders:
+        fill_pool(holder)
+
+    def look() -> dict[str, dict]:
+        home.covey("doctor", check=False)  # it measures the pools
+        found = replicas(home, "db")
+        assert found, "both replicas were deleted"
+        return found
+    wait_until(lambda: not any(one.get("usable") for one in look().values()), SECONDS, "two full pools", every=1)
+    former = {one["taken_at"] for one in look().values()}
+    assert len(former) == 1, former
+    shell(home, "db", f"head -c {20 * MIB} /dev/urandom >/large")
+    fails(home, "No space left", "replica", "update", "db")
+    assert len(look()) == 2  # the instance has grown, so a deletion would not help
+
+    shell(home, "db", "rm /log")
+    home.covey("replica", "update", "db", check=False)
+    wait_until(lambda: [one["taken_at"] not in former for one in look().values()] == [True, True], 3 * SECONDS,
+               "two new replicas", every=1)
+    wait_for_updates(home)
+    assert home.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
+
+
+def await_failures(home: Member, count: int) -> str:
+    """Waits until so many further updates have failed, and returns the last message."""
+    def find() -> dict:
+        listed = home.rest.get("/1.0/warnings?recursion=1")
+        return next((one for one in listed if "Failed to update the replica" in one["last_message"]), {"count": 0})
+    before = find()["count"]
+    wait_until(lambda: find()["count"] >= before + count, 3 * SECONDS, "the repetition of the update", every=0.5)
+    return find()["last_message"]
+
+
+def count_arrivals(member: Member) -> int:
+    return pathlib.Path(member.logfile).read_text(encoding="utf-8").count(" transfer.difference ")
+
+
+def empty_pool(member: Member) -> None:
+    for filler in pool_of(member).glob("filler*"):
+        filler.unlink()
+
+
+@test(600, cost="long")
+def replica_that_does_not_fit_waits_for_space() -> None:
+    home, other, third = start_with_log("xfs", 1)
+    leave_free(other, 20)
+    leave_free(third, 70)
+    home.covey("cluster", "unset", third.name, "scheduler.instance")
+    shell(home, "db", f"head -c {30 * MIB} /dev/urandom >/large")
+    began = count_arrivals(other)
+    fails(home, "No space left", "replica", "update", "db")
+    await_failures(home, 1)  # the space of the failed copy may have become free only now
+    sent = count_arrivals(other)
+    assert "No space left" in await_failures(home, 2) and count_arrivals(other) == sent > began
+    assert "when there is more space" in " ".join(home.covey("doctor", "--details", check=False).stdout.split())
+
+    empty_pool(third)
+    wait_until(lambda: list(replicas(home, "db")) == [third.name], 3 * SECONDS, "the replica on another member")
+    await_space(other, 70)
+    leave_free(other, 70)
+    home.covey("config", "set", "db", "replica.members=2")
+    assert "the data needs at least" in await_failures(home, 1)
+    empty_pool(other)
+    wait_until(lambda: len(replicas(home, "db")) == 2, 3 * SECONDS, "the second replica")
+    wait_for_updates(home)
+    assert home.covey("replica", "verify", "db").stdout.count(": equal\n") == 2
 
 
 main()
