@@ -9,7 +9,7 @@ import leftovers
 import sftp_client
 from crashes import allow_crashes, waiting_at
 from harness import Member, main, test, wait_until
-from replicated import HEALING, SECONDS, create, forecast, locations, problems, settle, start_cluster
+from replicated import HEALING, SECONDS, create, forecast, locations, problems, settle, start_cluster, wait_for_updates
 from sftp_client import Sftp, text
 
 INSTANCE, VOLUME = "/1.0/instances/db", "/1.0/storage-pools/default/volumes/custom/data"
@@ -138,6 +138,7 @@ def write_during_an_update_keeps_the_failover_suspended() -> None:
     watch = Watch(other, home)
     watch.update()
     settle(other)
+    wait_for_updates(other)
     push(other, "db/first")
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with waiting_at(leader, "replica:fetched",
