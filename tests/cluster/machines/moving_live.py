@@ -242,6 +242,29 @@ def machine_moves_live_with_lease_replica_and_quota():
 
 
 @test(900, cost="long", needs="live-move")
+def machine_is_isolated_after_a_live_move():
+    """The machine has leased its address before its project was restricted, so the target has to take that over."""
+    cluster = HostCluster(2)
+    first = cluster[1]
+    machines.prepare(cluster)
+    for member in cluster:
+        first.covey("network", "create", "br0", "--target", member.name)
+    first.covey("network", "create", "br0", "ipv4.address=10.88.0.1/16", "ipv6.address=none")
+    machines.launch(first, "v1", "--target", first.name, "--network", "br0", "-d", "root,size=256MiB")
+    address = machines.address(first, "v1")
+    other = "10.88.0.2" if address != "10.88.0.2" else "10.88.0.3"
+
+    def answers(target, source=address, seconds=3):
+        return "yes" in machines.shell(first, "v1", f"ping -c1 -w{seconds} -I {source} {target} && echo yes; true")
+    machines.shell(first, "v1", f"ip addr add {other}/16 dev eth0")
+    first.covey("project", "set", "default", "restricted=true", "restricted.cluster.target=allow")
+    assert answers(first.host, seconds=30) and answers("10.88.0.1", other, 30)
+    first.covey("move", "v1", "--target", cluster[2].name, seconds=SECONDS)
+    wait_until(lambda: answers("10.88.0.1"), SECONDS, "an answer from the target's gateway")
+    assert not answers(cluster[2].host) and not answers("10.88.0.1", other)
+
+
+@test(900, cost="long", needs="live-move")
 def machine_moves_live_on_ovn():
     cluster = OvnCluster(3)
     cluster.import_image()
