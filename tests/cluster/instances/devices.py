@@ -85,12 +85,14 @@ def pump(sender, receiver, megabytes):
 
 
 def check_names(one, other):
-    """Placement avoids members where the instance's name is already used on its networks."""
+    """Placement avoids members where the instance's DNS name is already used in its project and networks."""
     one.rest.post("/1.0/projects", {"name": "p2", "config": {"features.images": "false", "features.profiles": "false"}})
     new = {"profiles": ["default", "nets"], "source": {"type": "image", "alias": "busybox"}}
-    for name, free in (("c1", other), ("c1", other), ("c2", one), ("c2", one)):
-        plan = one.rest.post("/1.0/instances?project=p2&dry-run=1", new | {"name": name})
+    for name, free in (("C1", other), ("C1", other), ("C2", one), ("C2", one)):
+        plan = one.rest.post("/1.0/instances?dry-run=1", new | {"name": name})
         assert plan["member"] == free.name, plan
+    plan = one.rest.post("/1.0/instances?project=p2&dry-run=1", new | {"name": "c1"})
+    assert "name" not in " ".join(member["why"] for member in plan["members"]), plan
     one.rest.delete("/1.0/projects/p2")
 
 

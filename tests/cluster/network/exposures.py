@@ -72,7 +72,7 @@ def check_tenant(member: Member) -> None:
 
 def check_projects(member: Member) -> None:
     """Another project has an instance at the same address, and one with the name of the exposed instance. That one has
-    no NIC, because a network refuses two instances of one name."""
+    no NIC."""
     member.rest.post("/1.0/projects", {"name": "team", "config": {"features.profiles": "false"}})
     member.covey("init", "--empty", "shop", "--project", "team")
     expose(member, ADDRESS, 82, "shop", project="team")

@@ -5,7 +5,7 @@ import socket
 import struct
 
 import worlds
-from harness import main, refused, test, wait_until
+from harness import main, on_host, refused, test, wait_until
 from overlay_cluster import (GATEWAY, GATEWAY6, NAME, OUTSIDE, PORT, SECONDS, OverlayCluster, Place,
                              destinations, host, kernel_has_esp, listening, tunnel)
 from host_cluster import pid_of
@@ -181,7 +181,7 @@ def check_changing_members(cluster, c1):
         for number in (vni, vni ^ 1):
             sender.sendto(encapsulate(number, c1, b""), (OUTSIDE, 4800))
         assert joining.recv(1500) == encapsulate(vni ^ 1, c1, b"")
-    stored = f"{first.dir}/networks/{NAME}/overlay.json"
+    stored = on_host(f"{first.dir}/networks/{NAME}/overlay.json")
     os.remove(stored)
     os.mkdir(stored)
     third.covey("network", "set", NAME, "--target", third.name, "overlay.address=10.78.0.3", check=False)
