@@ -73,6 +73,8 @@ def admission_of_stored_values():
     assert set(found) == set(expected) and all(expected[url] in found[url] for url in found), found
     with inside(first):
         other_changes_are_accepted(admin, tenant)
+        refused(403, "ipv4.routes", import_backup, tenant, "back")
+        admin.patch("/1.0/projects/t", {"config": {"restricted.networks.isolation": "false"}})
         refused(400, "snapshots.pattern", import_backup, tenant, "back")
 
     import_backup(admin, "back")
