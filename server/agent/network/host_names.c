@@ -61,15 +61,21 @@ void host_names__filter(const char *text, const char *hostname, struct buf *out)
     free(copy);
 }
 
-bool host_names__has_raw_option(const struct network *network, const char *option)
+bool host_names__read_raw_option(const struct network *network, const char *option, struct buf *values)
 {
     const char *raw = network__get(network, "raw.dnsmasq");
     char *copy = xstrdup(raw != NULL ? raw : ""), *save = NULL;
     bool found = false;
-    for (char *line = strtok_r(copy, "\n", &save); line != NULL && !found; line = strtok_r(NULL, "\n", &save)) {
-        line += strspn(line, BLANKS);
-        line[strcspn(line, BLANKS "#=")] = '\0';
-        found = str_eq(line, option);
+    for (char *line = strtok_r(copy, "\n", &save); line != NULL; line = strtok_r(NULL, "\n", &save)) {
+        line[strcspn(line, "#")] = '\0';
+        char *rest = NULL;
+        if (!str_eq(strtok_r(line, BLANKS "=", &rest), option)) {
+            continue;
+        }
+        found = true;
+        for (const char *value; values != NULL && (value = strtok_r(NULL, BLANKS "=,\"", &rest)) != NULL;) {
+            buf_printf(values, "%s,", value);
+        }
     }
     free(copy);
     return found;
@@ -82,7 +88,7 @@ void host_names__write(const struct network *network)
     char hostname[HOST_NAME_MAX + 1] = "";
     char *path = xasprintf("%s/" HOST_NAMES_FILE, network->dir);
     /* dnsmasq would apply no-hosts only to the original file. */
-    int status = host_names__has_raw_option(network, "no-hosts")
+    int status = host_names__read_raw_option(network, "no-hosts", NULL)
                      ? STATUS_OK
                      : file_read("/etc/hosts", HOSTS_BYTES_MAX, &text, &err);
     if (status == STATUS_OK || status == STATUS_NOT_FOUND) {

@@ -12,8 +12,9 @@ struct network;
 /* Appends the hosts file `text` to `out`. Lines with a loopback address lose the names whose first label is that of
  * `hostname`, unless that is localhost. Other such names stay, because block lists use them. Pure. */
 void host_names__filter(const char *text, const char *hostname, struct buf *out);
-/* Whether a line of raw.dnsmasq sets this option. */
-bool host_names__has_raw_option(const struct network *network, const char *option);
+/* Whether a line of raw.dnsmasq sets this option. Appends each of its values and a comma to `values`, which may be
+ * NULL. */
+bool host_names__read_raw_option(const struct network *network, const char *option, struct buf *values);
 /* Writes the network's HOST_NAMES_FILE, which is empty if raw.dnsmasq has no-hosts. A failure is logged, and keeps the
  * former file. Under networks->lock. */
 void host_names__write(const struct network *network);

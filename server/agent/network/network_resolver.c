@@ -11,17 +11,28 @@
 #include <string.h>
 #include <sys/pidfd.h>
 
-enum { ARGUMENT_COUNT = 8, MESSAGES_BYTES_MAX = 4096 };
+enum { ARGUMENT_COUNT = 9, MESSAGES_BYTES_MAX = 4096 };
 
 bool resolver__is_wanted(const struct network *network)
 {
-    return !host_names__has_raw_option(network, "port");
+    return !host_names__read_raw_option(network, "port", NULL);
 }
 
 static int open_process(const struct network *network, int *pid)
 {
     AUTO(free_memory) char *path = xasprintf("%s/covey-dns.pid", network->dir);
     return detached_find("--pid-file=", path, pid);
+}
+
+/* dnsmasq has only DNSMASQ_PORT on the addresses and interfaces that raw.dnsmasq adds. */
+static const char *further_listeners(const struct network *network, struct arena *arena)
+{
+    struct buf items = {0};
+    host_names__read_raw_option(network, "listen-address", &items);
+    host_names__read_raw_option(network, "interface", &items);
+    const char *text = arena_strdup(arena, items.len > 0 ? items.data : ",");
+    buf_free(&items);
+    return text;
 }
 
 /* The list ends with NULL, and leaves its first item to the caller. */
@@ -39,6 +50,7 @@ static const char **make_arguments(const struct network *network, struct arena *
     list[count++] = arena_printf(arena, "%s/%s", network->dir, is_overlay ? OVERLAY_NAMES_DIRECTORY : "dnsmasq.hosts");
     list[count++] = str_eq(network__get(network, "dns.mode"), "none") ? "" : arena_strndup(arena, domain, length);
     list[count++] = is_overlay || network__names_instances(network) ? "labels" : "client-names";
+    list[count++] = further_listeners(network, arena);
     list[count] = NULL;
     return list;
 }

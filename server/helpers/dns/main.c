@@ -1,8 +1,13 @@
-/* Usage: covey-dns --pid-file=FILE VERSION DNSMASQ_PID BRIDGE DIRECTORY DOMAIN labels|client-names. See README.md.
- * VERSION only makes a daemon of another version replace this process. */
+/* Usage: covey-dns --pid-file=FILE VERSION DNSMASQ_PID BRIDGE DIRECTORY DOMAIN labels|client-names FURTHER.
+ * See README.md. VERSION only makes a daemon of another version replace this process. FURTHER has other addresses and
+ * interfaces of the host to listen on, separated by commas. */
 #include "resolver.h"
 
+#include "proto/core/cleanup.h"
+
+#include <arpa/inet.h>
 #include <errno.h>
+#include <fnmatch.h>
 #include <grp.h>
 #include <ifaddrs.h>
 #include <net/if.h>
@@ -18,7 +23,17 @@
 
 #define PID_FILE_OPTION "--pid-file="
 
-enum { ARG_PID_FILE = 1, ARG_VERSION, ARG_DNSMASQ, ARG_BRIDGE, ARG_DIRECTORY, ARG_DOMAIN, ARG_MODE, ARG_COUNT };
+enum {
+    ARG_PID_FILE = 1,
+    ARG_VERSION,
+    ARG_DNSMASQ,
+    ARG_BRIDGE,
+    ARG_DIRECTORY,
+    ARG_DOMAIN,
+    ARG_MODE,
+    ARG_FURTHER,
+    ARG_COUNT
+};
 enum { FD_DNSMASQ, FD_CHANGES, FD_LISTENERS }; /* each address then has a UDP and a TCP socket */
 enum {
     NOBODY = 65534,
@@ -134,26 +149,56 @@ static void serve(struct pollfd *fds, size_t count)
 
 /* ---- starting ---- */
 
-static void read_addresses(const char *bridge)
+/* Whether the list has the address, or a pattern for its interface. dnsmasq is told to avoid the loopback interface. */
+static bool is_listed(const struct ifaddrs *one, const union endpoint *address, const char *list)
+{
+    AUTO(free_memory) char *copy = xstrdup(list);
+    char *save = NULL;
+    const bool is_ipv4 = address->any.sa_family == AF_INET;
+    const void *bytes = is_ipv4 ? (const void *)&address->ipv4.sin_addr : (const void *)&address->ipv6.sin6_addr;
+    for (const char *item = strtok_r(copy, ",", &save); item != NULL; item = strtok_r(NULL, ",", &save)) {
+        struct in6_addr parsed;
+        if (inet_pton(address->any.sa_family, item, &parsed) == 1
+                ? memcmp(&parsed, bytes, is_ipv4 ? sizeof(struct in_addr) : sizeof parsed) == 0
+                : !str_eq(one->ifa_name, "lo") && fnmatch(item, one->ifa_name, 0) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Sets the bridge's addresses in the settings. Returns the number of all addresses to listen on. */
+static size_t read_addresses(const char *bridge, const char *further, union endpoint out[LISTENERS_MAX])
 {
     struct ifaddrs *all = NULL;
+    size_t count = 0;
     if (getifaddrs(&all) != 0) {
         fail("list the addresses");
     }
     for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
         const int family = one->ifa_addr != NULL ? one->ifa_addr->sa_family : AF_UNSPEC;
-        if (!str_eq(one->ifa_name, bridge) || (family != AF_INET && family != AF_INET6)) {
+        if (family != AF_INET && family != AF_INET6) {
             continue;
         }
-        if (settings.address_count == LISTENERS_MAX) {
-            errno = E2BIG;
-            fail("listen on all addresses of the bridge");
-        }
         const size_t size = family == AF_INET ? sizeof(struct sockaddr_in) : sizeof(struct sockaddr_in6);
-        memcpy(&settings.addresses[settings.address_count], one->ifa_addr, size);
-        memcpy(&settings.masks[settings.address_count++], one->ifa_netmask, size);
+        const bool is_bridge = str_eq(one->ifa_name, bridge);
+        union endpoint address = {.ipv6 = {0}};
+        memcpy(&address, one->ifa_addr, size);
+        if (!is_bridge && !is_listed(one, &address, further)) {
+            continue;
+        }
+        if (count == LISTENERS_MAX) {
+            errno = E2BIG;
+            fail("listen on all addresses");
+        }
+        out[count++] = address;
+        if (is_bridge) {
+            settings.addresses[settings.address_count] = address;
+            memcpy(&settings.masks[settings.address_count++], one->ifa_netmask, size);
+        }
     }
     freeifaddrs(all);
+    return count;
 }
 
 /* An IPv6 address may still be tentative. */
@@ -201,15 +246,16 @@ int main(int argc, char **argv)
     settings = (struct settings){.bridge = if_nametoindex(argv[ARG_BRIDGE]),
                                  .domain = argv[ARG_DOMAIN],
                                  .has_client_names = str_eq(argv[ARG_MODE], "client-names")};
-    read_addresses(argv[ARG_BRIDGE]);
+    union endpoint addresses[LISTENERS_MAX];
+    const size_t address_count = read_addresses(argv[ARG_BRIDGE], argv[ARG_FURTHER], addresses);
     fds[FD_DNSMASQ] = (struct pollfd){.fd = pidfd_open((pid_t)dnsmasq, 0), .events = POLLIN};
     if (fds[FD_DNSMASQ].fd < 0) {
         fail("find dnsmasq");
     }
     size_t count = FD_LISTENERS;
-    for (size_t i = 0; i < settings.address_count; i++) {
-        fds[count++] = listen_at(settings.addresses[i], SOCK_DGRAM);
-        fds[count++] = listen_at(settings.addresses[i], SOCK_STREAM);
+    for (size_t i = 0; i < address_count; i++) {
+        fds[count++] = listen_at(addresses[i], SOCK_DGRAM);
+        fds[count++] = listen_at(addresses[i], SOCK_STREAM);
     }
     FILE *pid_file = fopen(argv[ARG_PID_FILE] + strlen(PID_FILE_OPTION), "we");
     if (pid_file == NULL || chdir(argv[ARG_DIRECTORY]) != 0) {

@@ -82,6 +82,19 @@ def check_resolver_is_kept(member, place, name, address):
         resolves(place, name, address)
 
 
+def check_further_listeners(cluster, member, address):
+    """The LAN can ask at the addresses that raw.dnsmasq adds. It gets the default project's `base`."""
+    for index, interface in enumerate(("lan0", "lan10")):
+        member.shell("ip", "link", "add", interface, "up", "type", "bridge")
+        member.shell("ip", "address", "add", f"198.51.100.{index + 1}/32", "dev", interface)
+    lines = f"listen-address = {GATEWAY}, {member.host} # the LAN\ninterface=lan1*\n#interface=lan0"
+    member.covey("network", "set", NAME, f"raw.dnsmasq={RAW['raw.dnsmasq']}\n{lines}")
+    for place, server in ((cluster.outside, member.host), (host(member), "198.51.100.2")):
+        for transport in ("+tcp", "+notcp"):
+            assert short(place, server, transport, "base.lxd") == [address]
+    assert not status(host(member), "198.51.100.1", "base.lxd")
+
+
 @test(300, cost="costly")
 def project_names_on_an_overlay():
     cluster = OverlayCluster(2)
@@ -139,6 +152,7 @@ def project_names_on_a_bridge():
     check_hidden(base, "db", shop)
     assert member.dns(NAME) == dnsmasq, "dnsmasq has not survived its reloads"
     check_resolver_is_kept(member, lab, "db", lab.ipv4)
+    check_further_listeners(cluster, member, base.ipv4)
 
     member.covey("network", "set", NAME, "dns.mode=dynamic")
     for place, name in ((base, "chosen"), (lab, "claimed")):
