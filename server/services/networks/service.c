@@ -538,7 +538,7 @@ static int add_dynamic(struct rpc_call *call, struct leases *in, struct error *e
 static int keep_leases_of_project(struct sql *sql, void *ud, struct error *err)
 {
     struct leases *in = ud;
-    return leases_drop_foreign(sql, in->project, in->out, in->arena, err);
+    return leases_drop_foreign(sql, in->project, !rpc_views_server(in->caller), in->out, in->arena, err);
 }
 
 static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeasesRequest *request,
@@ -548,8 +548,7 @@ static int list_leases(struct rpc_call *call, const Covey__V1__ListNetworkLeases
     in.out = arena_alloc(in.arena, sizeof *in.out);
     covey__v1__list_network_leases_response__init(in.out);
     int status = daemon_read(the_daemon, DB_LINEARIZABLE, read_leases, &in, NULL, err);
-    /* A restricted client sees the addresses of its own instances; leases do not tell whose they are. */
-    status = status == STATUS_OK && rpc_views_server(in.caller) ? add_dynamic(call, &in, err) : status;
+    status = status == STATUS_OK ? add_dynamic(call, &in, err) : status;
     if (status == STATUS_OK && !in.network.driver->spans_cluster) {
         status = daemon_read(the_daemon, DB_LINEARIZABLE, keep_leases_of_project, &in, NULL, err);
     }

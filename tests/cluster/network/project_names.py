@@ -5,7 +5,9 @@ import signal
 import socket
 
 from dns_tools import dig, short, status
+from grants import holder
 from harness import main, test, wait_until
+from namespaces import inside
 from overlay_cluster import GATEWAY, GATEWAY6, NAME, SECONDS, SUBNETS, OverlayCluster, Place, host
 
 GROUP_EXEMPT_PORT = 0x636f7603
@@ -142,6 +144,10 @@ def project_names_on_a_bridge():
     check_hidden(base, "db", shop)
     leases = member.rest.get(f"/1.0/networks/{NAME}/leases?project=shop")
     assert [one["hostname"] for one in leases if one["address"] == shop.ipv4] == ["db"], leases
+    tenant = holder(member, "lab", {"lab": "operator"}).client(member)
+    with inside(member):
+        leases = tenant.get(f"/1.0/networks/{NAME}/leases?project=lab")
+    assert [(one["hostname"], one["address"]) for one in leases] == [("db", lab.ipv4)], leases
 
     # An instance from before the upgrade has such a port, until its next start.
     port = member.rest.get("/1.0/instances/base/state")["network"]["eth0"]["host_name"]

@@ -6,8 +6,9 @@
 #include "server/core/base/daemon.h"
 
 /* Removes the dynamic leases that belong only to instances of other projects. A lease's MAC address identifies its
- * instance, or its host name if it has no MAC address, as in DHCPv6. Leases of no instance stay. */
-int leases_drop_foreign(struct sql *sql, const char *project, Covey__V1__ListNetworkLeasesResponse *list,
+ * instance, or its host name if it has no MAC address, as in DHCPv6. Leases of no instance stay.
+ * With `only_own`, a dynamic lease stays only if its MAC address belongs to this project and to no other. */
+int leases_drop_foreign(struct sql *sql, const char *project, bool only_own, Covey__V1__ListNetworkLeasesResponse *list,
                         struct arena *arena, struct error *err);
 
 #endif
