@@ -157,7 +157,7 @@
              "covey import appliance.ova mail"},
 {"copy", "cp", "[<remote>:]<instance>[/<snapshot>] [[<remote>:]<name>]", 1, 2,
  "allow-inconsistent,target,instance-only,config,device,profile,no-profiles,ephemeral,storage,refresh,"
- "refresh-exclude-older,refresh-replace,target-project,image-mode,stateless-start,volumes,share-volumes",
+ "refresh-exclude-older,refresh-replace,target-project,image-mode,stateless-start,volumes,share-volumes,dry-run",
  "Copy an instance or a snapshot to a new instance", run_copy,
  .description = "The copy gets new MAC addresses, and copies of the writable custom volumes that only the original "
                 "attaches. With --refresh, an existing copy is updated incrementally. "

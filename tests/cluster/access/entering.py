@@ -38,8 +38,12 @@ def copies_leave_out_forbidden_schedules():
         f"storage volume create default data {keys}", "storage volume attach default data db /data",
         "backup create off db", f"export db {directory}/db.tar")
 
-    plan = run(member, "backup restore off db twin --dry-run")
-    assert 'The copy inherits backups.schedule="@yearly", snapshots.schedule="@yearly"' in plan, plan
+    for line in ("backup restore off db twin", "copy db twin", "copy db"):
+        plan = run(member, f"{line} --dry-run")
+        assert 'The copy inherits backups.schedule="@yearly", snapshots.schedule="@yearly"' in plan, plan
+    assert "does not get" in run(member, "copy db twin --target-project team --dry-run")
+    assert "cannot be used" in member.covey("copy", "db", "twin", "--refresh", "--dry-run", check=False).stderr
+    assert member.rest.get("/1.0/instances?all-projects=true") == ["/1.0/instances/db"]
     for name, line in (("restored", "backup restore off db restored --target-project team"),
                        ("copied", "copy db copied --target-project team"),
                        ("imported", f"import {directory}/db.tar imported --project team")):

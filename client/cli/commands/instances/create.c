@@ -457,8 +457,11 @@ static int copy_within_server(struct cli *cli, struct covey_client *client, cons
     json_object_set_new(request, "project", json_string(wanted ? wanted : project));
     json_object_set_new(request, "target", json_string(target ? target : ""));
     json_auto_t *final = NULL;
-    if ((cli_switch(cli, "volumes") && include_per_member_volumes(cli, client, source, request, err) != STATUS_OK) ||
-        client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK ||
+    if (cli_switch(cli, "volumes") && include_per_member_volumes(cli, client, source, request, err) != STATUS_OK)
+        return (int)err->code;
+    if (cli_switch(cli, "dry-run"))
+        return placement_dry_run(cli, client, json_text(request, "name"), json_incref(request), err);
+    if (client_call(client, "Instances/CreateInstance", json_incref(request), operation, err) != STATUS_OK ||
         cli_wait(cli, client, *operation, &final, err) != STATUS_OK)
         return (int)err->code;
     const json_t *notes = json_object_get(json_object_get(final, "metadata"), "notes");
@@ -476,6 +479,9 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     if (cli_switch(cli, "volumes") && cli_switch(cli, "share-volumes")) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "--volumes cannot be used with --share-volumes");
     }
+    if (cli_switch(cli, "dry-run") && (from != to || cli_switch(cli, "refresh"))) {
+        return error_set(err, STATUS_INVALID_ARGUMENT, "--dry-run cannot be used with --refresh or another server");
+    }
     if (from != to && cli_flag(cli, "target-project")) {
         cli->other_project.client = to;
         cli->other_project.name = cli_flag(cli, "target-project");
@@ -486,7 +492,7 @@ int copy_instance(struct cli *cli, struct covey_client *from, const char *source
     if (!status)
         status = from != to ? transfer_instance(cli, from, source, to, request, &operation, err)
                             : copy_within_server(cli, to, source, request, &operation, err);
-    if (!status && !*name) {
+    if (!status && !*name && operation != NULL) {
         char *made = created_name(operation, name);
         cli_say(cli, "Instance name is: %s\n", made);
         free(made);
