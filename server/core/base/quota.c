@@ -288,8 +288,13 @@ static int refuse_growth(struct sql *sql, int64_t project, const struct limit *l
         return error_hint(err, "nothing is left, and the project is %s over it%s%s",
                           amount_text(limit, used->sum - limit->amount), parts, end);
     }
-    return error_hint(err, "this needs %s, and %s is left%s%s", amount_text(limit, growth),
-                      amount_text(limit, limit->amount - used->sum), parts, end);
+    const int64_t left = limit->amount - used->sum;
+    const char *needed = amount_text(limit, growth);
+    if (str_eq(needed, amount_text(limit, left))) { /* both are rounded */
+        return error_hint(err, "this needs %s, which is %s more than is left%s%s", needed,
+                          amount_text(limit, growth - left), parts, end);
+    }
+    return error_hint(err, "this needs %s, and %s is left%s%s", needed, amount_text(limit, left), parts, end);
 }
 
 typedef int limit_fn(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err);

@@ -107,13 +107,27 @@ def check_backups(member: Member) -> None:
     run(member, f"export a {harness.CURRENT.dir}/a.tar {TEAM}")
 
 
+def check_restore_plan(member: Member) -> None:
+    """The plan cannot measure the snapshots, and says so if they may not fit."""
+    os.mkdir(target := f"{harness.CURRENT.dir}/target")
+    run(member, f"backup target add off {target} format=archive", f"backup create off a {TEAM}",
+        "project set team limits.disk=36MiB")
+    restore = f"backup restore off a b {TEAM}"
+    assert "may exceed the project's disk quota" in member.covey(*restore.split(), "--dry-run").stderr
+    fails(member, restore, "limits.disk")
+    assert "quota" not in member.covey(*restore.split(), "--dry-run", "--instance-only").stderr
+    run(member, f"{restore} --instance-only")
+
+
 @test(180)
 def quota_of_copies():
     _, member = start("limits.disk=50MiB")
+    fails(member, f"storage volume create fast v size={50 * 1024 + 100}KiB {TEAM}", "100 KiB more than is left")
     check_snapshots(member)
     check_replicas(member)
     check_shrinking(member)
     check_backups(member)
+    check_restore_plan(member)
 
 
 @test(180)

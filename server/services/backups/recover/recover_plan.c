@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/entering.h"
+#include "server/core/base/quota.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/timestamp.h"
 #include "server/services/instances/admission/admission.h"
@@ -529,8 +530,7 @@ static int decide(struct sql *sql, const struct planning *in, struct error *err)
     return sql_done(s, err) == STATUS_OK ? recovery__check_not_back(recovery, err) : (int)err->code;
 }
 
-/* Fails on purpose, which rolls the write back. A rehearsal keeps the objects for its later calls. */
-static int write_trial(struct sql *sql, void *ud, struct buf *result, struct error *err)
+static int store_trial(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     struct planning *in = ud;
     if ((in->decides ? decide(sql, in, err) : recovery__give_up(sql, in->recovery, err)) != STATUS_OK ||
@@ -538,6 +538,31 @@ static int write_trial(struct sql *sql, void *ud, struct buf *result, struct err
         return (int)err->code;
     }
     in->passed = true;
+    return STATUS_OK;
+}
+
+/* A snapshot counts with the size of its disk until it has arrived, so the restore may still fit. */
+static int store_dry_run(struct sql *sql, struct planning *in, struct buf *result, struct error *err)
+{
+    const int status =
+        quota_write(sql, &(struct quota_write){in->recovery->project, NULL, store_trial, in}, result, err);
+    if (status == STATUS_OK || !in->passed || err->cause != CAUSE_PROJECT_LIMIT) {
+        return status;
+    }
+    *err = (struct error)ERROR_INIT;
+    recovery__note(in->recovery, "The snapshots may exceed the project's disk quota, which is checked when they have "
+                                 "arrived; --instance-only leaves them out");
+    return STATUS_OK;
+}
+
+/* Fails on purpose, which rolls the write back. A rehearsal keeps the objects for its later calls. */
+static int write_trial(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    struct planning *in = ud;
+    if ((in->recovery->request->dry_run ? store_dry_run(sql, in, result, err) : store_trial(sql, in, result, err)) !=
+        STATUS_OK) {
+        return (int)err->code;
+    }
     return rehearsal_active() ? STATUS_OK : error_set(err, STATUS_ABORTED, "The trial has passed");
 }
 
