@@ -173,7 +173,7 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
     }
     if (str_empty(target) && !rpc_views_server(plan->caller)) {
         error_invalid(err, "backup_target", "backup_target: must be named");
-        return error_hint(err, "ask an administrator for the name, or " ONLY_FAILOVER);
+        return error_hint(err, "ask an administrator for the name (--backup-target), or " ONLY_FAILOVER);
     }
     const size_t count = str_empty(target) ? bucket_target_names(plan->arena, &names) : 0;
     if (str_empty(target) && count == 0) {

@@ -124,7 +124,8 @@ static int issue_token(struct rpc_call *call, const Covey__V1__CreateCertificate
     json_t *addresses = server_addresses();
     if (json_array_size(addresses) == 0) {
         json_decref(addresses);
-        return error_set(err, STATUS_INVALID_ARGUMENT, "Can't issue token when server isn't listening on network");
+        error_set(err, STATUS_INVALID_ARGUMENT, "Can't issue token when server isn't listening on network");
+        return error_hint(err, "first run \"covey config set core.https_address=:8443\"");
     }
     add_members(addresses);
     struct arena *arena = rpc_arena(call);

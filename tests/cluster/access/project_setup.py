@@ -33,7 +33,8 @@ def check_refusals(member):
             said = member.covey("project", *words, check=False, stdin="").stderr
             assert any(one in said for one in reason.split("|")), (words, said)
     member.covey("network", "create", "br0", "ipv4.address=10.60.0.1/24", "ipv6.address=none", stdin="")
-    fails(member, "needs an overlay", "project", "setup", "new", "--network", "br0", "--address", SPARE)
+    for text in ("needs an overlay", "covey network forward"):
+        fails(member, text, "project", "setup", "new", "--network", "br0", "--address", SPARE)
     fails(member, 'no pool "absent"', "project", "setup", "new", "--storage", "absent")
     fails(member, 'no network "absent"', "project", "setup", "new", "--network", "absent")
     fails(member, "restricted=true", "project", "setup", "new", "-c", "restricted=false")
@@ -124,6 +125,14 @@ def check_endings(member):
     member.rest.post("/1.0/exposures?project=team", {"instances": ["old"], "listen_address": THEIRS,
                                                      "ports": [{"listen_port": 80}]})
     member.covey("project", "set", "team", f"{KEY}={THEIRS},{OURS}")
+
+
+@test(60)
+def invitation_needs_a_listener():
+    needs_covey("LXD cannot set a project up")
+    member = harness.Cluster(1, formed=False)[1]
+    member.covey("project", "create", "team", "-c", "restricted=true", stdin="")
+    fails(member, "covey config set core.https_address=", "project", "invite", "team", "alice")
 
 
 @test(400, cost="costly")

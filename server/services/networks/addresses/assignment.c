@@ -201,11 +201,15 @@ static int check_overlay(struct sql *sql, int64_t project, const struct candidat
     if (has_overlay) {
         return STATUS_OK;
     }
-    return refuse(one->text,
-                  one->network != NULL
-                      ? arena_printf(arena, "is in use on \"%s\", which is no overlay of the project", one->network)
-                      : arena_printf(arena, "needs an overlay with %s that the project may use", one->keys->address),
-                  err);
+    if (one->network != NULL) {
+        return refuse(one->text,
+                      arena_printf(arena, "is in use on \"%s\", which is no overlay of the project", one->network),
+                      err);
+    }
+    refuse(one->text, arena_printf(arena, "needs an overlay with %s that the project may use", one->keys->address),
+           err);
+    return error_hint(err, "create one with \"covey network create NAME bridge.mode=overlay\" and give it to the "
+                           "project, or open the ports of a bridge with \"covey network forward\"");
 }
 
 static int check_removed(struct sql *sql, const char *before, const char *after, struct arena *arena, struct error *err)
