@@ -398,6 +398,10 @@ static const char *blame_target(const struct sending *in, size_t index, struct e
         return pool != NULL ? culprit_pool(pool, name, op_arena(in->op)) : NULL;
     }
     const bool is_silent = failure->code == STATUS_UNAVAILABLE && !member_connected(in->targets.members[index]);
+    if (failure->code == STATUS_UNAVAILABLE &&
+        !is_silent) { /* the text names the member that the target cannot reach */
+        error_prefix(failure, "Failed to update the replica on %s", name);
+    }
     return is_silent ? culprit_member(name, op_arena(in->op)) : NULL;
 }
 

@@ -440,6 +440,8 @@ static void advise(const struct giving_way *way, int64_t saved_bytes, struct err
                          "=0\", wait until \"covey replica list %s\" shows none, and run "
                          "\"covey config set %s " REPLICA_MEMBERS "=1\"",
                          instance->name, object, object, object);
+    } else if (way->is_replaceable && way->in->targets.wanted > 1) {
+        renewal = ". Otherwise covey renews this replica as soon as another member has a usable one";
     }
     error_hint(err,
                "the instance has become smaller, but its new data needs space before the former replica can "

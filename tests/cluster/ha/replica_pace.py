@@ -218,7 +218,8 @@ def slow_member_does_not_delay_the_other_replica() -> None:
 
     lab.cluster.cut_between([home], [slow])
     check_pace()
-    wait_until(lambda: 'Instance "db"' in doctor(fast), 2 * SECONDS, "the doctor's report", every=1)
+    wait_until(lambda: f'Instance "db": Failed to update the replica on {slow.name}' in doctor(fast), 2 * SECONDS,
+               "the doctor's report", every=1)
     check_pace()
     lab.cluster.heal()
     await_equal_replicas()

@@ -201,7 +201,8 @@ def one_of_two_equal_replicas_gives_way() -> None:
     assert len(look()) == 2  # the instance has grown, so a deletion would not help
 
     shell(home, "db", "rm /log")
-    home.covey("replica", "update", "db", check=False)
+    error = home.covey("replica", "update", "db", check=False).stderr
+    assert "Enlarge the pool" not in error or "covey renews this replica" in error, error
     wait_until(lambda: [one["taken_at"] not in former for one in look().values()] == [True, True], 3 * SECONDS,
                "two new replicas", every=1)
     wait_for_updates(home)
