@@ -4,9 +4,12 @@
 
 #include "proto/core/cleanup.h"
 #include "proto/core/speedup.h"
+#include "queue.h"
+#include "replicas.h"
 #include "server/cluster/members.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/services/instances/move/source_places.h"
+#include "server/services/instances/run/power.h"
 #include "server/services/placement/candidates.h"
 #include <inttypes.h>
 #include <jansson.h>
@@ -17,20 +20,19 @@ enum {
     RETRY_MS = 60 * 1000, /* the first pause after a pool has not answered */
 };
 
-struct unmarked {
+struct replicated {
     struct arena *arena;
     uint64_t member;
     int64_t *instances;
     size_t count;
 };
 
-static int read_unmarked(struct sql *sql, void *ud, struct error *err)
+static int read_replicated(struct sql *sql, void *ud, struct error *err)
 {
-    struct unmarked *in = ud;
+    struct replicated *in = ud;
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT DISTINCT i.id FROM instances_replicas r JOIN instances i"
-                                     " ON i.id = r.instance_id WHERE i.node_id = ?1 AND r.sources <> ''"
-                                     " AND NOT r.is_marked",
+                                     " ON i.id = r.instance_id WHERE i.node_id = ?1 AND r.sources <> ''",
                                      "i", (int64_t)in->member);
     while (sql_next(row)) {
         in->instances = arena_grow(in->arena, in->instances, in->count, sizeof *in->instances);
@@ -39,19 +41,47 @@ static int read_unmarked(struct sql *sql, void *ud, struct error *err)
     return sql_done(row, err);
 }
 
+struct older_instance {
+    struct arena *arena;
+    int64_t id;
+};
+
+/* Until an update has kept the newer replicas, nothing reports the loss, and new backups count as newer than them. The
+ * files of an instance that has failed may be damaged, and @never keeps the replicas as they are. */
+static int request_update(struct sql *sql, void *ud, struct error *err)
+{
+    const struct older_instance *in = ud;
+    struct instance *one = NULL;
+    struct power power = {};
+    if (instance_load_id(sql, in->id, in->arena, &one, err) != STATUS_OK ||
+        power_read(sql, in->id, in->arena, &power, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (replicas_wanted(one) > 0 && str_empty(power.error) &&
+        !str_eq(settings_get(&one->expanded.config, REPLICA_SCHEDULE), "@never")) {
+        replicas_queue_add(one->id, one->project, one->name, QUEUE_REPAIR);
+    }
+    return STATUS_OK;
+}
+
 /* Returns whether the member has answered everything. */
 static bool examine_member(uint64_t member)
 {
     AUTO(arena_clear) struct arena arena;
-    struct unmarked unmarked = {.arena = &arena, .member = member};
+    struct replicated replicated = {.arena = &arena, .member = member};
     arena_init(&arena);
     bool is_complete = replicas_probe_member(member);
-    if (scheduler_read(DB_LOCAL, read_unmarked, &unmarked) != STATUS_OK) {
+    if (scheduler_read(DB_LOCAL, read_replicated, &replicated) != STATUS_OK) {
         return false;
     }
     int status = STATUS_OK;
-    for (size_t i = 0; i < unmarked.count && status != STATUS_DEADLINE_EXCEEDED && member_connected(member); i++) {
-        status = source_places_catch_up(unmarked.instances[i], &arena, ERROR_IGNORED);
+    for (size_t i = 0; i < replicated.count && status != STATUS_DEADLINE_EXCEEDED && member_connected(member); i++) {
+        struct older_instance one = {.arena = &arena, .id = replicated.instances[i]};
+        bool is_older = false;
+        status = source_places_catch_up(one.id, &arena, &is_older, ERROR_IGNORED);
+        if (is_older) {
+            status = scheduler_read(DB_LOCAL, request_update, &one);
+        }
         is_complete = is_complete && status == STATUS_OK;
     }
     return is_complete;

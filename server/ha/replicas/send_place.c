@@ -13,19 +13,25 @@ struct keeping {
     struct older_source older;
 };
 
+int send_place_keep_newer(struct sql *sql, int64_t instance, const struct older_source *older, struct arena *arena,
+                          struct error *err)
+{
+    struct instance *now = NULL;
+    const char *own = NULL;
+    if (instance_load_id(sql, instance, arena, &now, err) != STATUS_OK ||
+        lineage_load(sql, instance, arena, &own, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_eq(own, older->own)) {
+        return error_set(err, STATUS_ABORTED, "The instance has continued from another copy meanwhile");
+    }
+    return lost_replicas_continue(sql, now, older->place != NULL ? older->place : "", arena, err);
+}
+
 static int write_newer_kept(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct keeping *in = ud;
-    struct instance *now = NULL;
-    const char *own = NULL;
-    if (instance_load_id(sql, in->instance, in->arena, &now, err) != STATUS_OK ||
-        lineage_load(sql, in->instance, in->arena, &own, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (!str_eq(own, in->older.own)) {
-        return error_set(err, STATUS_ABORTED, "The instance has continued from another copy meanwhile");
-    }
-    return lost_replicas_continue(sql, now, in->older.place, in->arena, err);
+    return send_place_keep_newer(sql, in->instance, &in->older, in->arena, err);
 }
 
 static struct replica_sources mark_sources(struct op *op, const struct instance *instance,
@@ -58,9 +64,8 @@ int send_place_advance(struct op *op, const struct instance *instance,
     if (op_write(op, step, write_newer_kept, &in, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    error_set(err, STATUS_ABORTED,
-              "A disk of %s may have gone back to an older state, so newer replicas are now -lost copies",
-              instance->member_name);
+    error_set(err, STATUS_ABORTED, "A disk of %s %s, so newer replicas are now -lost copies", instance->member_name,
+              in.older.lacks_source ? "has lost a volume" : "may have gone back to an older state");
     log_warn("replicas.older_source", "project=%s instance=%s text=\"%s\"", instance->project, instance->name,
              err->text);
     return STATUS_ABORTED;

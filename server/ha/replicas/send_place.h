@@ -10,5 +10,8 @@
 int send_place_advance(struct op *op, const struct instance *instance,
                        const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage,
                        struct replica_sources *sources, struct error *err);
+/* Inside a write: the replicas that exceed `older` become `-lost` instances; all of them if it has no place. */
+int send_place_keep_newer(struct sql *sql, int64_t instance, const struct older_source *older, struct arena *arena,
+                          struct error *err);
 
 #endif

@@ -7,6 +7,7 @@
 #include "pace.h"
 #include "queue.h"
 #include "repair.h"
+#include "send_place.h"
 #include "send_turn.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/agents.h"
@@ -31,11 +32,14 @@
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     SWEEP_MS = 5000,
-    FACTS_MS = 15 * 1000, /* until the members have reported to a new leader */
-    ANSWER_MS = 2000,     /* for the member of an instance whose replicas are to be deleted */
+    FACTS_MS = 15 * 1000,       /* until the members have reported to a new leader */
+    ANSWER_MS = 2000,           /* for the member of an instance whose replicas are to be deleted */
+    SILENCE_MS_MIN = 60 * 1000, /* the pause after its pool has not answered */
+    SILENCE_MS_MAX = 60 * 60 * 1000,
 };
 
 struct warned { /* a warning about missing replicas */
@@ -61,6 +65,7 @@ struct sweep {
     size_t due_count;
     const struct instance **unwanted; /* those that have replicas, want none, and are on an online member */
     size_t unwanted_count;
+    struct older_source *sources; /* one for each of `unwanted` */
     struct condition *conditions;
     size_t condition_count;
     int64_t orphans, orphan_parts;
@@ -312,6 +317,11 @@ static int write_cleanup(struct sql *sql, void *ud, struct buf *result, struct e
     struct sweep *in = ud;
     int status = replicas_drop_orphans(sql, err);
     for (size_t i = 0; i < in->unwanted_count && status == STATUS_OK; i++) {
+        const struct older_source *source = &in->sources[i];
+        if ((source->place != NULL || source->lacks_source) &&
+            send_place_keep_newer(sql, in->unwanted[i]->id, source, &in->arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
         status = replicas_give_up(sql, in->unwanted[i], &in->arena, err);
     }
     for (size_t i = 0; i < in->warned_count && status == STATUS_OK; i++) {
@@ -377,10 +387,41 @@ static struct job **claim_unwanted(struct sweep *in)
     return jobs;
 }
 
+/* The member may have lost data that the replicas have. Keeps in `unwanted` and `jobs` the instances for which that is
+ * known. Each call to a hung pool blocks this thread and one of the member, so the pauses between such calls double. */
+static void examine_unwanted(struct sweep *in, struct job **jobs)
+{
+    static _Atomic uint64_t silent; /* the last member that has not answered */
+    static _Atomic int64_t pause_ms, resume_ms;
+    size_t count = 0;
+    in->sources = arena_alloc(&in->arena, (in->unwanted_count + 1) * sizeof *in->sources);
+    for (size_t i = 0; i < in->unwanted_count; i++) {
+        const struct instance *one = in->unwanted[i];
+        const bool is_paused = one->member == silent && time_mono_ms() < resume_ms;
+        const int status =
+            is_paused ? STATUS_UNAVAILABLE
+                      : source_places_find_older(NULL, one->id, &in->arena, &in->sources[count], ERROR_IGNORED);
+        if (status == STATUS_OK) {
+            in->unwanted[count] = one;
+            jobs[count++] = jobs[i];
+            continue;
+        }
+        if (status == STATUS_DEADLINE_EXCEEDED) {
+            pause_ms = one->member == silent ? MIN(2 * pause_ms, SILENCE_MS_MAX) : SILENCE_MS_MIN;
+            resume_ms = time_mono_ms() + pause_ms;
+            silent = one->member;
+        }
+        job_end(&jobs[i]);
+        atomic_store(&changed, true); /* a later round asks again */
+    }
+    in->unwanted_count = count;
+}
+
 static int clean_up(struct sweep *in, struct error *err)
 {
     confirm_unwanted(in);
     struct job **jobs = claim_unwanted(in);
+    examine_unwanted(in, jobs);
     bool needed = in->orphans + in->orphan_parts > 0 || in->unwanted_count > 0;
     for (size_t i = 0; i < in->warned_count; i++) {
         needed = needed || !in->warned[i].applies;

@@ -6,6 +6,7 @@
 #include "retention.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/backups/rehearse/rehearse.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/volumes/backup_places.h"
 #include "server/services/volumes/nfs.h"
 #include "server/services/volumes/volumes.h"
@@ -53,16 +54,17 @@ static int64_t count_other_volumes(const struct backup_set *set)
 struct placing {
     const struct backup *row;
     struct arena *arena;
-    int64_t replicas;
+    int64_t instance; /* whose replicas have the object, or 0 */
 };
 
-static int count_replicas(struct sql *sql, void *ud, struct error *err)
+static int find_replicated(struct sql *sql, void *ud, struct error *err)
 {
     struct placing *in = ud;
-    return sql_get_int(sql, &in->replicas, err,
-                       "SELECT (SELECT count(*) FROM instances_replicas WHERE instance_id = ?1) + count(*)"
-                       " FROM instances_replicas_parts WHERE storage_volume_id = nullif(?2, 0)",
-                       "ii", in->row->instance, in->row->volume);
+    return sql_get_int(
+        sql, &in->instance, err,
+        "SELECT coalesce((SELECT instance_id FROM instances_replicas WHERE instance_id = ?1), max(instance_id), 0)"
+        " FROM instances_replicas_parts WHERE storage_volume_id = nullif(?2, 0)",
+        "ii", in->row->instance, in->row->volume);
 }
 
 static int write_place(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -71,15 +73,21 @@ static int write_place(struct sql *sql, void *ud, struct buf *result, struct err
     return backup_place_take(sql, in->row, in->arena, err);
 }
 
-/* Without replicas, there is nothing to compare the backup with. */
+/* Without replicas, there is nothing to compare the backup with. A backup from a disk that may lack their writes gets
+ * no place either, so it never counts as newer than they are. */
 static int take_place(const struct backup *row, struct arena *arena, struct error *err)
 {
     struct placing placing = {.row = row, .arena = arena};
-    if (daemon_read(the_daemon, DB_LOCAL, count_replicas, &placing, NULL, err) != STATUS_OK) {
+    struct older_source older = {};
+    if (daemon_read(the_daemon, DB_LOCAL, find_replicated, &placing, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return placing.replicas > 0 ? daemon_write(the_daemon, NULL, write_place, &placing, NULL, NULL, NULL, err)
-                                : STATUS_OK;
+    if (placing.instance == 0 ||
+        source_places_find_older(NULL, placing.instance, arena, &older, ERROR_IGNORED) != STATUS_OK ||
+        older.place != NULL) {
+        return STATUS_OK;
+    }
+    return daemon_write(the_daemon, NULL, write_place, &placing, NULL, NULL, NULL, err);
 }
 
 int facts_begin(const struct bucket *bucket, struct backup_set *set, struct arena *arena, struct error *err)

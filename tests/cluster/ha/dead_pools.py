@@ -13,7 +13,7 @@ from crashes import allow_crashes, crash_at, wait_for_crash
 from faults import advised_commands
 from harness import Cluster, Member, main, needs_covey, test, wait_until
 from moving import create_pool
-from replicated import (HEALING, SECONDS, create, fails, locations, settle, shell, start_cluster,
+from replicated import (HEALING, SECONDS, create, fails, locations, replicas, settle, shell, start_cluster,
                         wait_for_updates)
 
 SHUT_DOWN, WITHOUT_FLUSH = 0x8004587D, b"\2\0\0\0"  # an ioctl of XFS, and its argument
@@ -263,6 +263,27 @@ def empty_new_pool_replaces_no_replica() -> None:
     assert shell(leader, "db", "cat /note") == shell(leader, "app", "cat /files/note") == "sent"
     leader.covey("delete", "db-lost", "app-lost")
     leader.covey("storage", "volume", "delete", "data", "files-lost")
+
+
+@test(400, cost="long")
+def replica_of_lost_data_outlives_its_use() -> None:
+    """The instance no longer needs the replica, or one of its volumes, but no other copy has that data."""
+    cluster, leader, home = start({})
+    create_disk_pool(cluster)
+    launch(home, "db", "--storage", "data", "-c", "replica.members=1")
+    launch(home, "app", "--volume", "data/files:/files", "-c", "replica.members=1", note="/files/note")
+    reboot_without_disk(cluster, home)
+
+    leader.covey("config", "set", "db", "replica.members=0")
+    wait_until(lambda: not replicas(leader, "db"), SECONDS, "the end of the unwanted replica")
+    assert pull(leader, "db-lost2/note") == "sent"
+
+    leader.covey("storage", "volume", "detach", "data", "files", "app")
+    for _ in range(2):
+        leader.covey("replica", "update", "app")
+    assert leader.covey("storage", "volume", "file", "pull", "data", "files-lost2/note", "-").stdout == "sent\n"
+    assert sorted(locations(leader)) == ["app", "app-lost2", "db", "db-lost2"], locations(leader)
+    assert [one["usable"] for one in replicas(leader, "app").values()] == [True]
 
 
 @test(400, cost="long")

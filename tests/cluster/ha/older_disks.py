@@ -33,17 +33,19 @@ def write(member, text, *names):
     wait_for_updates(member)
 
 
-def copy_disk(home, source, target):
+def copy_disk(home, source, target, asked=None):
     home.expected_down = True
     home.admin("shutdown", "--force")  # unmounts the pools
     home.process.wait(SECONDS)
     subprocess.run(["cp", "--sparse=always", source, f"{target}.new"], check=True)
     os.rename(f"{target}.new", target)
+    if asked is not None:  # as after a power cut; the return from a shutdown updates all replicas
+        asked.admin("sql", "global", "DELETE FROM nodes_shutdowns")
     home.start()
 
 
 def copy_while_off(asked, home, source, target):
-    copy_disk(home, source, target)
+    copy_disk(home, source, target, asked)
     wait_until(lambda: asked.members()[home.name]["status"] == "Online" and not locations(asked, "Error"), SECONDS,
                "the member's return")
 
@@ -51,24 +53,36 @@ def copy_while_off(asked, home, source, target):
 @test(400, cost="slow")
 def older_disk_does_not_overwrite_newer_replicas():
     first, home = start()
-    names = "db", "web", "calm", "moved", "unsent"
+    names = "db", "web", "calm", "unprotected", "moved", "unsent"
     disk, saved = f"{home.dir}/disks/fast.img", f"{home.dir}/older.img"
     create(first, "moved", "--storage", "fast", count=1)
     create(home, "unsent", "--storage", "fast", count=0)
+    create(home, "unprotected", "--storage", "fast", count=1)
     write(first, "old", *names[:-1])
     first.covey("move", "moved", "--target", home.name)
     copy_while_off(first, home, disk, saved)
     first.covey("config", "set", "unsent", "replica.members=1")
     write(first, "new", *names)
     assert sorted(locations(first)) == sorted(names)
+    for name in "db", "unsent", "unprotected":
+        first.covey("config", "set", name, "replica.schedule=@never")
     copy_while_off(first, home, saved, disk)
 
+    wait_until(lambda: {"moved-lost2", "web-lost2"} <= set(locations(first)), SECONDS, "updates before their schedule")
+    first.covey("config", "set", "unprotected", "replica.members=0")
+    wait_until(lambda: not replicas(first, "unprotected"), SECONDS, "the end of the unwanted replica")
+    os.mkdir(target := f"{first.test.dir}/backups")
+    first.covey("backup", "target", "add", "offsite", target, "format=archive")
+    first.covey("backup", "create", "offsite", "db")
+    plan = first.covey("backup", "restore", "offsite", "db", "--in-place", "--dry-run")
+    assert (plan.stdout + plan.stderr).count("stays as a -lost copy") == 2, plan
     for name in "db", "unsent":
         fails(first, "have gone back to an older state", "move", name, "--target", first.name)
     for text in "later", "last":
-        write(first, text, *names)
+        write(first, text, *(name for name in names if name != "unprotected"))
     copies = "db-lost2", "db-lost3", "moved-lost2", "unsent-lost2"
-    assert set(locations(first)) == {*names, *copies, "web-lost2"}, locations(first)
+    assert set(locations(first)) == {*names, *copies, "web-lost2", "unprotected-lost2"}, locations(first)
+    assert first.covey("file", "pull", "unprotected-lost2/note", "-").stdout == "new"
     for copy in copies:
         assert first.covey("file", "pull", f"{copy}/note", "-").stdout == "new"
         assert f'"{copy}"' in first.covey("info", copy.split("-")[0]).stdout

@@ -273,9 +273,12 @@ static int check_not_older(const struct replica_swap *swap, struct error *err)
     if (status != STATUS_OK || older.place == NULL) {
         return status;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "A disk of the instance may have gone back to an older state, and then lacks writes of a replica. "
-                     "Run \"covey replica update\" first, which keeps the replica as a -lost copy");
+    return error_set(
+        err, STATUS_FAILED_PRECONDITION,
+        "%s. Run \"covey replica update\" first, which keeps the replica as a -lost copy",
+        older.lacks_source
+            ? "A replica has a volume that the instance's member has lost"
+            : "A disk of the instance may have gone back to an older state, and then lacks writes of a replica");
 }
 
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)

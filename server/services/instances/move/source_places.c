@@ -7,9 +7,11 @@
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
 #include "server/services/volumes/lineages.h"
+#include "server/services/volumes/own.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/replica_parts.h"
 #include "server/services/volumes/replica_rows.h"
+#include "server/services/volumes/reserved.h"
 #include "server/services/volumes/volumes.h"
 #include <inttypes.h>
 #include <string.h>
@@ -101,6 +103,9 @@ struct search {
     int64_t *rows; /* of the volumes; 0 for the root */
     size_t count;
     Places *places;
+    struct volume *followers;
+    size_t follower_count;
+    bool lacks_source;
 };
 
 static struct agent_route route_to_source(const struct search *in)
@@ -161,7 +166,11 @@ static int read_volumes(struct sql *sql, void *ud, struct error *err)
     }
     if (instance_load_id(sql, in->id, in->arena, &in->instance, err) != STATUS_OK ||
         instance_agent_spec(sql, in->instance, in->arena, &spec, err) != STATUS_OK ||
-        replica_parts_load(sql, in->id, in->arena, &in->parts, err) != STATUS_OK) {
+        replica_parts_load(sql, in->id, in->arena, &in->parts, err) != STATUS_OK ||
+        volumes_that_follow(sql, in->instance->project_id, in->id, in->instance->member, &in->instance->expanded,
+                            in->arena, &in->followers, &in->follower_count, err) != STATUS_OK ||
+        reserved_volumes_add_replicated(sql, in->id, in->arena, &in->followers, &in->follower_count, err) !=
+            STATUS_OK) {
         return (int)err->code;
     }
     in->rows = arena_alloc(in->arena, (in->parts.count + 1) * sizeof *in->rows);
@@ -228,8 +237,34 @@ static int find_place(const struct search *in, size_t index, const char **place,
     return STATUS_OK;
 }
 
-/* The rows are read first, so an update in between can only make the marks later. Whatever reads a missing volume next
- * reports its loss. */
+static bool is_sent(const struct search *in, size_t index)
+{
+    bool found = in->rows[index] == 0;
+    for (size_t i = 0; i < in->follower_count; i++) {
+        found |= in->followers[i].id == in->rows[index];
+    }
+    return found;
+}
+
+/* The rows are read again, because the volume may have been deleted, moved or replaced on request meanwhile. */
+static int examine_missing(struct search *in, const VolumeSpec *volume, const char **place, struct error *err)
+{
+    struct search now = {.arena = in->arena, .id = in->id};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_volumes, &now, NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (size_t i = 0; i < now.count; i++) {
+        for (size_t k = 0; k < now.replica_count && str_eq(now.volumes[i]->id, volume->id); k++) {
+            if (is_source(&now, i, &now.replicas[k])) {
+                in->lacks_source = true;
+                *place = is_sent(&now, i) ? NULL : "";
+            }
+        }
+    }
+    return STATUS_OK;
+}
+
+/* The rows are read first, so an update in between can only make the marks later. */
 static int search_older(struct search *in, const char **place, struct error *err)
 {
     *place = NULL;
@@ -243,7 +278,8 @@ static int search_older(struct search *in, const char **place, struct error *err
     }
     for (size_t i = 0; i < in->count; i++) {
         const char *one = NULL;
-        if (in->places->exist[i] && find_place(in, i, &one, err) != STATUS_OK) {
+        if ((in->places->exist[i] ? find_place(in, i, &one, err) : examine_missing(in, in->volumes[i], &one, err)) !=
+            STATUS_OK) {
             return (int)err->code;
         }
         if (one != NULL && (*place == NULL || str_empty(one) || lineage_contains(*place, one))) {
@@ -259,14 +295,16 @@ int source_places_find_older(struct op *op, int64_t instance, struct arena *aren
     struct search in = {.op = op, .arena = arena, .id = instance};
     const int status = search_older(&in, &out->place, err);
     out->own = in.own;
+    out->lacks_source = in.lacks_source;
     return status;
 }
 
-int source_places_catch_up(int64_t instance, struct arena *arena, struct error *err)
+int source_places_catch_up(int64_t instance, struct arena *arena, bool *is_older, struct error *err)
 {
     struct search in = {.arena = arena, .id = instance};
     const char *place = NULL;
     const int status = search_older(&in, &place, err);
+    *is_older = status == STATUS_OK && place != NULL;
     for (size_t i = 0; status == STATUS_OK && place == NULL && i < in.count; i++) {
         for (const struct sourced_replica *one = in.replicas; one < in.replicas + in.replica_count; one++) {
             if (in.places->exist[i] && is_source(&in, i, one) &&

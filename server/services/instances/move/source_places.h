@@ -26,12 +26,16 @@ int source_places_record(struct sql *sql, const char *root, struct replica_sourc
 struct older_source {
     const char *place; /* that all volumes are known to have reached, or ""; NULL if they have all replicas' writes */
     const char *own;   /* the instance's lineage at the time of the search */
+    /* The member lacks the source of a replica. That sets `place` only if the volume no longer follows the instance,
+     * because whatever reads any other volume next reports its loss. */
+    bool lacks_source;
 };
 /* Finds out whether a volume of the instance may lack writes of a replica. `op` is optional, and can cancel that. */
 int source_places_find_older(struct op *op, int64_t instance, struct arena *arena, struct older_source *out,
                              struct error *err);
-/* Writes the marks that an instance's replicas lack, while other evidence shows that its volumes are not older. */
-int source_places_catch_up(int64_t instance, struct arena *arena, struct error *err);
+/* Writes the marks that an instance's replicas lack, while other evidence shows that its volumes are not older.
+ * Otherwise sets *is_older. */
+int source_places_catch_up(int64_t instance, struct arena *arena, bool *is_older, struct error *err);
 
 /* The source of a move keeps its IDs as a replica, so an older disk has them too. This marks those volumes. */
 void source_places_mark_kept(struct agent_route route, int64_t instance, Covey__Internal__V1__VolumeSpec **volumes,
