@@ -86,9 +86,11 @@ def advice_knows_that_a_pool_was_created_again():
     os.rename(old, f"{old}.lost")
     home.start()
     wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
-    assert "covey file pull db-lost" in doctor(first)
+    recovery = "If its disk comes back, copy what you need from db-lost"
+    wait_until(lambda: recovery in doctor(first), SECONDS, "the advice for the unavailable pool", every=1)
     first.covey("storage", "create", "worn", "dir", f"source={new}", "--recreate", *target)
-    assert "covey file pull db-lost" not in doctor(first) and "after db-lost last started" in doctor(first)
+    text = doctor(first)
+    assert recovery not in text and "covey file pull db-lost" not in text and "after db-lost last started" in text, text
 
     def has_no_cured_error():
         if "is not available on this member" in (text := doctor(first)):
