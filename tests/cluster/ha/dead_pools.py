@@ -274,6 +274,7 @@ def replica_of_lost_data_outlives_its_use() -> None:
     launch(home, "app", "--volume", "data/files:/files", "-c", "replica.members=1", note="/files/note")
     reboot_without_disk(cluster, home)
 
+    fails(leader, "that its member may have lost", "rebuild", "--empty", "db")
     leader.covey("config", "set", "db", "replica.members=0")
     wait_until(lambda: not replicas(leader, "db"), SECONDS, "the end of the unwanted replica")
     assert pull(leader, "db-lost2/note") == "sent"
