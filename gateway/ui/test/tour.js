@@ -122,7 +122,7 @@ async function protect(page) {
   await button(page, "Protect").click();
   await sees(dialog, "Fencing: ");
   await until(async () => (await field(dialog, "Seconds until a failover").getAttribute("placeholder")) === "60");
-  assert.deepEqual(await dialog.locator("option:checked").allTextContents(), ["2", "Daily", "offsite"]);
+  assert.deepEqual(await dialog.locator("option:checked").allTextContents(), ["2", "Every minute", "Daily", "offsite"]);
   assert.equal(await field(dialog, "Backups to keep").getAttribute("placeholder"), "7");
   await picture(page, "web-ui-protect");
   await fillDialog(page);

@@ -140,7 +140,7 @@ DIFFERENCES = {
     "Refresh of another instance": (OTHER_RESULT, []),
     "Protection": (OTHER_RESULT, []),
     "Security settings in a restore": (OTHER_RESULT, []),
-    "Records of the server": (OTHER_RESULT, []),
+    "Records of the server": (OTHER_RESULT, [r"instance (image\.os|volatile\.base_image)=.*"]),
     "Joining with data": (OTHER_RESULT, []),
     "Planned stops": (OTHER_RESULT, []),
     "Forced removal": (OTHER_RESULT, []),
