@@ -20,7 +20,7 @@ struct bridge_nic {
 };
 
 /* Call for every bridged NIC, before its port carries a packet. Does nothing unless the network has a subnet. */
-int isolation__set_port(struct host *host, const struct bridge_nic *nic, struct error *err);
+int isolation__set_port(struct host *host, const struct bridge_nic *given, struct error *err);
 /* Call after the port is gone. Does nothing if its name is another instance's by now. */
 void isolation__remove_port(struct host *host, const char *key, const char *port);
 /* Whether the port belongs to an isolated project, but has been there since before that. */

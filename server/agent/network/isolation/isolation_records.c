@@ -437,12 +437,23 @@ void isolation__open(struct networks *all, const char *state_dir)
     isolation__repair(all, false);
 }
 
+static void free_records(struct nic_record **list)
+{
+    struct nic_record *record = *list;
+    HASH_CLEAR(hh, *list);
+    while (record != NULL) {
+        struct nic_record *next = record->hh.next;
+        arena_clear(&record->arena);
+        free(record);
+        record = next;
+    }
+}
+
 void isolation__close(struct networks *all)
 {
     struct isolation *isolation = all->isolation;
-    while (isolation->ports != NULL || isolation->overlay_nics != NULL) {
-        free_record(isolation, isolation->ports != NULL ? isolation->ports : isolation->overlay_nics);
-    }
+    free_records(&isolation->ports);
+    free_records(&isolation->overlay_nics);
     free(isolation->hooks[TABLE_BRIDGE]);
     free(isolation->hooks[TABLE_INET]);
     json_decref(isolation->projects);
