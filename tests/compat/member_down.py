@@ -30,11 +30,11 @@ READS = """access audit doctor files get get-current get-default get-property in
     waitready what-if""".split()
 OTHERS = """acknowledge activateifneeded add add-cephfs add-certificate assign attach attach-profile backup
     bridge-config block clean cluster completion confirm console copy create decrypt delete detach detach-profile
-    dump-memory edit enable evacuate exec export expose form generate-certificate give-up import init launch manpage
-    migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance reboot rebuild
-    recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename renew replace
+    dump-memory edit enable evacuate exec export expose form generate-certificate give-up import init invite launch
+    manpage migrate-from monitor mount move override pause promote protect proxy prune publish push rebalance reboot
+    rebuild recover recover-from-quorum-loss refresh rehearse remove remove-host remove-raft-node rename renew replace
     rescue restart restore restore-cluster resume resume-failover revoke revoke-token rpc selftest set set-address
-    set-default set-property set-url shell shutdown snapshot start stop switch test try-scriptlet ui unblock
+    set-default set-property set-url setup shell shutdown snapshot start stop switch test try-scriptlet ui unblock
     unexpose unprotect unset unset-property update update-certificate verify wait webui""".split()
 
 # The arguments of reading commands; the default is none. {instance}, {volume} and {member} are replaced once with an

@@ -180,7 +180,8 @@ def guide_backups():
     server.stop()
     reader.covey("backup", "target", "remove", "cloud")
     reader.covey("delete", "web2")
-    reader.covey("storage", "volume", "delete", "local", "data2")
+    for volume in "web2-volume0", "data2":
+        reader.covey("storage", "volume", "delete", "local", volume)
     for path in "web/root/note", "web/data/note":
         write(reader, path, "saved")
     reader.covey("backup", "create", "offsite", "web")
