@@ -222,7 +222,7 @@ int cramped_update_retry(const struct cramped_update *update, struct error *err)
     }
     struct setback setback = {.former = update->former != NULL ? update->former->id : 0};
     discard(root);
-    /* before the long measurements, during which somebody may free space */
+    /* before the long measurements, during which space may be freed */
     const struct space_demand pools = ask_pools(update->in, op_arena(root->op));
     for (size_t i = 0; i < transfer_count(update); i++) {
         const struct transfer *transfer = transfer_at(update, i);
