@@ -91,6 +91,7 @@ static void note_change(struct isolation *isolation, const struct nic_record *re
 static void free_record(struct isolation *isolation, struct nic_record *record)
 {
     struct nic_record **list = list_for(isolation, record->id);
+    covey_assert(*list != NULL);
     HASH_DEL(*list, record);
     arena_clear(&record->arena);
     free(record);
