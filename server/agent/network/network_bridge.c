@@ -100,7 +100,8 @@ static int switches(const struct network *now, struct error *err)
 {
     struct subnet subnet;
     int rc = STATUS_OK;
-    static const char *const own[] = {"autoconf", "accept_ra", "accept_dad"}; /* its addresses are ours to choose, and nobody else has them */
+    /* Its addresses are ours to choose, and nobody else has them. covey-dns expects the link-local one of its MAC address. */
+    static const char *const own[] = {"autoconf", "accept_ra", "accept_dad", "addr_gen_mode"};
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]) && !rc; i++) {
         char *path = xasprintf("ipv6/conf/%s/%s", now->name, own[i]);
         rc = tool__sysctl(path, "0", true, err);

@@ -11,6 +11,7 @@
 #include <grp.h>
 #include <ifaddrs.h>
 #include <net/if.h>
+#include <netpacket/packet.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdatomic.h>
@@ -167,6 +168,43 @@ static bool is_listed(const struct ifaddrs *one, const union endpoint *address, 
     return false;
 }
 
+/* The kernel derives the bridge's link-local address from its MAC address, but only once the bridge has a carrier.
+ * Returns false if the bridge has that address already, or has no IPv6. */
+static bool predict_link_local(const struct ifaddrs *all, const char *bridge, struct sockaddr_in6 *out)
+{
+    const struct ifaddrs *link = all;
+    while (link != NULL &&
+           !(link->ifa_addr != NULL && link->ifa_addr->sa_family == AF_PACKET && str_eq(link->ifa_name, bridge))) {
+        link = link->ifa_next;
+    }
+    if (link == NULL) {
+        return false;
+    }
+    const uint8_t *mac = ((const struct sockaddr_ll *)(const void *)link->ifa_addr)->sll_addr;
+    *out = (struct sockaddr_in6){
+        .sin6_family = AF_INET6,
+        .sin6_addr.s6_addr = {0xfe, 0x80, [8] = mac[0] ^ 2, mac[1], mac[2], 0xff, 0xfe, mac[3], mac[4], mac[5]},
+        .sin6_scope_id = settings.bridge};
+    bool has_ipv6 = false;
+    for (size_t i = 0; i < settings.address_count; i++) {
+        const struct sockaddr_in6 *known = &settings.addresses[i].ipv6;
+        if (known->sin6_family == AF_INET6 && IN6_ARE_ADDR_EQUAL(&known->sin6_addr, &out->sin6_addr)) {
+            return false;
+        }
+        has_ipv6 = has_ipv6 || known->sin6_family == AF_INET6;
+    }
+    return has_ipv6;
+}
+
+static void add_listener(union endpoint out[LISTENERS_MAX], size_t *count, union endpoint address)
+{
+    if (*count == LISTENERS_MAX) {
+        errno = E2BIG;
+        fail("listen on all addresses");
+    }
+    out[(*count)++] = address;
+}
+
 /* Sets the bridge's addresses in the settings. Returns the number of all addresses to listen on. */
 static size_t read_addresses(const char *bridge, const char *further, union endpoint out[LISTENERS_MAX])
 {
@@ -187,21 +225,23 @@ static size_t read_addresses(const char *bridge, const char *further, union endp
         if (!is_bridge && !is_listed(one, &address, further)) {
             continue;
         }
-        if (count == LISTENERS_MAX) {
-            errno = E2BIG;
-            fail("listen on all addresses");
-        }
-        out[count++] = address;
+        add_listener(out, &count, address);
         if (is_bridge) {
             settings.addresses[settings.address_count] = address;
             memcpy(&settings.masks[settings.address_count++], one->ifa_netmask, size);
         }
     }
+    union endpoint link_local;
+    if (predict_link_local(all, bridge, &link_local.ipv6)) {
+        add_listener(out, &count, link_local);
+        settings.addresses[settings.address_count] = link_local;
+        memset(&settings.masks[settings.address_count++].ipv6.sin6_addr, 0xff, sizeof(struct in6_addr) / 2);
+    }
     freeifaddrs(all);
     return count;
 }
 
-/* An IPv6 address may still be tentative. */
+/* An IPv6 address may still be tentative, or missing. */
 static struct pollfd listen_at(union endpoint address, int type)
 {
     const int on = 1;

@@ -64,6 +64,15 @@ def check_own(place, name, target):
     assert short(place, GATEWAY, "shared.lxd") == ["192.0.2.7"]
 
 
+def check_link_local(member, place, name, target):
+    """A new bridge gets that address only with its first port, when covey-dns is running already."""
+    shown = host(member).run("ip", "-6", "-o", "address", "show", "dev", NAME, "scope", "link")
+    address = re.search(r"fe80::[0-9a-f:]+", shown).group()
+    for transport in ("+notcp", "+tcp"):
+        assert short(place, f"{address}%eth0", "+time=5", transport, name) == [target.ipv4], transport
+        assert status(host(member), f"{address}%{NAME}", transport, f"{name}.lxd") == "NOERROR"
+
+
 def find_resolver(member):
     with open(f"{member.dir}/networks/{NAME}/covey-dns.pid", encoding="ascii") as file:
         return int(file.read() or 0)
@@ -109,6 +118,7 @@ def project_names_on_an_overlay():
         check_own(place, "db", target)
         assert short(place, GATEWAY, "db", "aaaa") == [target.ipv6]
         assert short(place, GATEWAY, "-x", target.ipv6) == ["db.lxd."]
+    check_link_local(second, web, "db", lab)
     check_hidden(web, "base", base)
     check_hidden(base, "db", shop)
     check_hidden(shop, "web", web)
@@ -130,6 +140,7 @@ def project_names_on_an_overlay():
 def project_names_on_a_bridge():
     cluster = OverlayCluster(1)
     member = cluster[1]
+    member.shell("sh", "-c", "echo 3 >/proc/sys/net/ipv6/conf/default/addr_gen_mode")  # random link-local addresses
     member.rest.post(f"/1.0/networks?target={member.name}", {"name": NAME})
     member.rest.post("/1.0/networks", {"name": NAME, "config": SUBNETS | RAW})
     member.covey("profile", "device", "add", "default", "eth0", "nic", f"network={NAME}", "name=eth0")
@@ -139,6 +150,7 @@ def project_names_on_a_bridge():
     base, shop, lab = launch(member, "default", "base"), launch(member, "shop", "db"), launch(member, "lab", "db")
     for place in (shop, lab):
         check_own(place, "db", place)
+        check_link_local(member, place, "db", place)
         wait_until(lambda place=place: short(place, GATEWAY, "db", "aaaa") == [place.ipv6], SECONDS, "an AAAA record")
     check_hidden(lab, "base", base)
     check_hidden(base, "db", shop)
