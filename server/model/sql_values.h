@@ -10,6 +10,7 @@
 #define SQL_ROLE_DATABASE_CLIENT "3"
 #define SQL_PHASED_CREATED "1" /* the state of a pool or a network; enum phased_state */
 #define SQL_VOLUME_CUSTOM "2"  /* storage_volumes.type */
+#define SQL_NETWORK_OVN "3"    /* networks.type; enum network_type */
 
 /* instances.phase; enum instance_phase */
 #define SQL_PHASE_CREATED "0"

@@ -3,11 +3,11 @@
 
 #include "proto/core/cleanup.h"
 #include "quota.h"
+#include "server/model/sql_values.h"
 #include <stdcountof.h>
 #include <stdlib.h>
 #include <string.h>
 
-#define SQL_NETWORK_OVN "3"  /* networks.type */
 #define SQL_TOKEN_CLIENT "2" /* tokens.kind */
 
 /* ---- the holders; in their statements ?1 is the object's ID, ?2 its name, and ?3 the new name or NULL ---- */

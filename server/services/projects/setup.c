@@ -37,12 +37,12 @@ static const struct resource pools = {"pool", "--storage",
                                       "SELECT name FROM storage_pools WHERE state = " SQL_PHASED_CREATED
                                       " AND name = coalesce(?1, name)"
                                       " AND driver <> 'cephfs'"};
-/* Only a network with a subnet of its own can keep projects apart, so any other must be named. */
+/* Only a bridge or an overlay with a subnet can keep projects apart, so any other network must be named. */
 static const struct resource networks = {
     "network", "--network",
     "SELECT name FROM networks AS n WHERE project_id = 1 AND state = " SQL_PHASED_CREATED " AND coalesce(name = ?1,"
-    " EXISTS (SELECT 1 FROM networks_config WHERE network_id = n.id AND key IN ('ipv4.address', 'ipv6.address')"
-    " AND instr(value, '/')))"};
+    " type <> " SQL_NETWORK_OVN " AND EXISTS (SELECT 1 FROM networks_config WHERE network_id = n.id"
+    " AND key IN ('ipv4.address', 'ipv6.address') AND instr(value, '/')))"};
 
 /* Takes the named one, or else the usual one, or else the only one. */
 static int choose(struct sql *sql, const struct resource *kind, const char *named, const char *usual, const char **out,

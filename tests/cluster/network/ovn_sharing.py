@@ -4,6 +4,7 @@ import socket
 from harness import main, needs_covey, refused, test, wait_until
 from overlay_cluster import PORT, SECONDS
 from ovn_lab import OUTSIDE, UPLINK, UPLINK_PARENT, OvnCluster, expect
+from replicated import fails
 
 ROOT = {"type": "disk", "path": "/", "pool": "default"}
 BLUE = {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"}
@@ -164,6 +165,34 @@ def ovn_sharing():
     check_ranges(member.rest)
     check_network_without_uplink(cluster)
     check_bridge_uplink(member.rest)
+
+
+@test(200)
+def ovn_network_is_not_shared_silently():
+    """OVN has one set of names for each switch, and does not keep the projects on it apart."""
+    needs_covey("LXD has no such warning")
+    cluster = OvnCluster(1)
+    member = cluster[1]
+    cluster.create_uplink()
+    cluster.create_network("blue", BLUE)
+    member.covey("profile", "device", "add", "default", "eth0", "nic", "network=blue", "name=eth0")
+    fails(member, "no default network", "project", "setup", "team")
+    assert member.rest.get("/1.0/projects") == ["/1.0/projects/default"]
+
+    def warns(*words):
+        said = member.covey("project", *words, stdin="").stderr
+        return "Network blue does not isolate projects" in said and "names of other projects" in said
+
+    assert warns("setup", "team", "--network", "blue")
+    assert not warns("set", "team", "limits.instances=5")
+    assert warns("create", "all", "-c", "restricted=true"), "without a list, it may use the network"
+    assert not warns("set", "all", "limits.instances=5")
+    assert not warns("create", "own", "-c", "restricted=true", "-c", "features.networks=true")
+
+    member.covey("network", "create", "br0", "ipv4.address=10.60.0.1/24", "ipv6.address=none", stdin="")
+    assert not warns("setup", "lab")
+    assert member.rest.get("/1.0/projects/lab")["config"]["restricted.networks.access"] == "br0"
+    assert warns("set", "lab", "restricted.networks.access=br0,blue")
 
 
 if __name__ == "__main__":

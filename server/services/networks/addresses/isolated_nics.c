@@ -72,21 +72,44 @@ int isolated_nics_refuse_mac(const char *key, struct error *err)
     return error_hint(err, ADVICE);
 }
 
+/* The networks that an isolated project is granted. One that names none may use the OVN networks of `default` too. */
+static int list_grants(struct sql *sql, const struct settings *config, const char **out, struct arena *arena,
+                       struct error *err)
+{
+    struct restrictions rules;
+    restrictions_from(&rules, config, arena);
+    *out = "";
+    if (!restriction_isolates(&rules)) {
+        return STATUS_OK;
+    }
+    *out = restriction_value(&rules, "restricted.networks.access");
+    if (!str_empty(*out)) {
+        return STATUS_OK;
+    }
+    struct sql_stmt *row =
+        sql_query(sql, "SELECT coalesce(group_concat(name), '') FROM networks WHERE project_id = ?1 AND type = ?2",
+                  "ii", (int64_t)HOST_NETWORKS_PROJECT_ID, (int64_t)NETWORK_OVN);
+    if (sql_next(row)) {
+        *out = arena_strdup(arena, sql_text(row, 0));
+    }
+    return sql_done(row, err);
+}
+
 int isolated_nics_warn_grants(struct sql *sql, struct rpc_call *call, int64_t project, const struct settings *before,
                               const struct settings *after, struct error *err)
 {
-    static const char key[] = "restricted.networks.access";
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct restrictions former, rules;
+    const char *former = NULL, *granted = NULL;
+    if (list_grants(sql, before, &former, &arena, err) != STATUS_OK ||
+        list_grants(sql, after, &granted, &arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     char name[128];
-    restrictions_from(&former, before, &arena);
-    restrictions_from(&rules, after, &arena);
-    for (const char *at = restriction_value(&rules, key);
-         restriction_isolates(&rules) && config__next_item(&at, name, sizeof name);) {
+    while (config__next_item(&granted, name, sizeof name)) {
         struct stored_network network = {0};
         int64_t id = 0;
-        if (restriction_isolates(&former) && list_names(restriction_value(&former, key), name)) {
+        if (list_names(former, name)) {
             continue;
         }
         if (networks_find_named(sql, project, name, &id, err) != STATUS_OK ||
@@ -96,8 +119,8 @@ int isolated_nics_warn_grants(struct sql *sql, struct rpc_call *call, int64_t pr
         if (id != 0 && !can_isolate(&network) && !(network.driver->logical && network.project_id == project)) {
             rpc_warn(call,
                      "Network %s does not isolate projects: instances there can reach whatever else is on it, and "
-                     "possibly the members.",
-                     name);
+                     "possibly the members.%s",
+                     name, network.driver->logical ? " They also resolve the names of other projects' instances." : "");
         }
     }
     return STATUS_OK;
