@@ -233,6 +233,34 @@ def protection_follows_its_rules() -> None:
 
 
 @test(200)
+def tenant_restores_only_backups_on_members() -> None:
+    """A target has the backups of all projects, so an operator can write to it, but not read from it."""
+    needs_covey("protect")
+    member = Cluster(1)[1]
+    add_target(member)
+    member.covey("project", "create", "team", "-c", "restricted=true", "-c", "restricted.backups=allow")
+    member.covey("init", "--empty", "t", "--project", "team", "--storage", "default")
+    tenant = holder(member, "alice", {"team": "operator"}).client(member)
+    tenant.post("/1.0/protection?project=team", {"instances": ["t"], "backup_target": "off"}, timeout=SECONDS)
+    target, backups = "/1.0/backup-targets/off", "/1.0/instances/t/backups?project=team"
+    key = next(one["key"] for one in member.rest.get(f"{target}/backups") if one["name"] == "t")
+    for path in ("backups?project=team", "choice?project=team&source=t", f"export?key={key}"):
+        refused(403, "", tenant.get, f"{target}/{path}")
+    for path in ("import", "recover"):
+        refused(403, "", tenant.post, f"{target}/{path}?project=team", {"key": key})
+    assert tenant.get(backups) == []
+
+    tenant.patch("/1.0/instances/t?project=team",
+                 {"config": {"backups.target": "@member", "backups.schedule": "* * * * *"}})
+    listed = wait_until(lambda: tenant.get(backups), 2 * SECONDS, "a scheduled backup on the member", every=1)
+    name = listed[0].split("?")[0]
+    archive = tenant.request("GET", f"{name}/export?project=team").body
+    tenant.post("/1.0/instances?project=team", archive,
+                headers={"Content-Type": "application/octet-stream", "X-LXD-name": "again"})
+    assert tenant.get("/1.0/instances/again?project=team")["status"] == "Stopped"
+
+
+@test(200)
 def protection_on_one_server() -> None:
     """The report follows the backups that exist."""
     needs_covey("protect")
