@@ -35,7 +35,7 @@ enum placement_verdict {
     VERDICT_SPREAD = 29,     /* placement.spread.strict */
     VERDICT_TOGETHER = 30,   /* placement.together.strict */
     VERDICT_VOLUME = 31,     /* a volume that the instance attaches is elsewhere */
-    VERDICT_NAME_TAKEN = 32, /* an instance of another project has its DNS name there */
+    VERDICT_NAME_TAKEN = 32, /* another instance has its DNS name in one of its networks there */
     VERDICT_NO_REPLICA = 33,
     VERDICT_OLD_REPLICA = 34, /* another suitable member has a newer one */
     VERDICT_START_FAILED = 35,
