@@ -39,9 +39,19 @@ int size_limits_record(const char *pool, uint64_t member, bool ignores_sizes, st
                                 : STATUS_OK;
 }
 
-static int refuse(struct sql *sql, int64_t pool, const char *key, const char *size, struct error *err)
+/* `subject` is what the pool would ignore, and `remedy` is the way to do without it. */
+static int check_enforced(struct sql *sql, int64_t pool, const char *subject, const char *remedy, struct error *err)
 {
     AUTO(free_memory) char *name = NULL, *other = NULL;
+    int64_t members = 0;
+    if (sql_get_int(sql, &members, err,
+                    "SELECT count(*) FROM storage_pools_nodes WHERE storage_pool_id = ?1 AND ignores_sizes", "i",
+                    pool) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (members == 0) {
+        return STATUS_OK;
+    }
     if (sql_get_text(sql, &name, err, "SELECT name FROM storage_pools WHERE id = ?1", "i", pool) != STATUS_OK ||
         sql_get_text(sql, &other, err,
                      "SELECT coalesce(min(name), '') FROM storage_pools p WHERE state = " SQL_PHASED_CREATED
@@ -51,32 +61,41 @@ static int refuse(struct sql *sql, int64_t pool, const char *key, const char *si
         return (int)err->code;
     }
     error_set(err, STATUS_FAILED_PRECONDITION,
-              "Storage pool \"%s\" cannot enforce %s=%.64s, because its file system has no project quotas", name, key,
-              size);
-    return str_empty(other) ? error_hint(err, "remove that size, or use a pool with the driver btrfs, lvm or zfs")
-                            : error_hint(err, "remove that size, or use the pool \"%s\"", other);
+              "Storage pool \"%s\" cannot enforce %s, because its file system has no project quotas", name, subject);
+    return str_empty(other) ? error_hint(err, "%s, or use a pool with the driver btrfs, lvm or zfs", remedy)
+                            : error_hint(err, "%s, or use the pool \"%s\"", remedy, other);
+}
+
+static int find_pool(struct sql *sql, const char *name, int64_t *id, struct error *err)
+{
+    return sql_get_int(sql, id, err, "SELECT coalesce(max(id), 0) FROM storage_pools WHERE name = ?1", "s",
+                       name != NULL ? name : "");
 }
 
 int size_limits_check(struct sql *sql, int64_t pool, const char *key, const char *size, struct error *err)
 {
-    int64_t bytes = 0, members = 0;
+    int64_t bytes = 0;
     if (size == NULL || size_parse(size, &bytes) != 0 || bytes == 0) {
         return STATUS_OK;
     }
-    if (sql_get_int(sql, &members, err,
-                    "SELECT count(*) FROM storage_pools_nodes WHERE storage_pool_id = ?1 AND ignores_sizes", "i",
-                    pool) != STATUS_OK) {
+    AUTO(free_memory) char *subject = xasprintf("%s=%.64s", key, size);
+    return check_enforced(sql, pool, subject, "remove that size", err);
+}
+
+int size_limits_check_quota(struct sql *sql, const char *pool, struct error *err)
+{
+    int64_t id = 0;
+    if (find_pool(sql, pool, &id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return members == 0 ? STATUS_OK : refuse(sql, pool, key, size, err);
+    return check_enforced(sql, id, "a disk quota", "set up the project without a disk quota", err);
 }
 
 int size_limits_check_root(struct sql *sql, const char *pool, const char *size, struct error *err)
 {
     AUTO(free_memory) char *usual = NULL;
     int64_t id = 0;
-    if (sql_get_int(sql, &id, err, "SELECT coalesce(max(id), 0) FROM storage_pools WHERE name = ?1", "s",
-                    pool != NULL ? pool : "") != STATUS_OK) {
+    if (find_pool(sql, pool, &id, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (!str_empty(size)) {

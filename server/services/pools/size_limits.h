@@ -15,5 +15,7 @@ int size_limits_record(const char *pool, uint64_t member, bool ignores_sizes, st
 int size_limits_check(struct sql *sql, int64_t pool, const char *key, const char *size, struct error *err);
 /* The same for a container's root disk. Without a size of its own, it has the pool's `volume.size`. */
 int size_limits_check_root(struct sql *sql, const char *pool, const char *size, struct error *err);
+/* The same for the disk quota of a project that is being set up in this pool. */
+int size_limits_check_quota(struct sql *sql, const char *pool, struct error *err);
 
 #endif

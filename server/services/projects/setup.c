@@ -128,8 +128,8 @@ static int add_root_disk(struct sql *sql, const struct setup *in, const char *po
     if (in_pool == 0 || in_all == 0) {
         return error_invalid(err, "pool", "A disk quota of 0 keeps the project out of the pool \"%s\"", pool);
     }
-    if (size != NULL && size_limits_check_root(sql, pool, size, err) != STATUS_OK) {
-        return error_prefix(err, "The disk quota would have no effect");
+    if (size != NULL && size_limits_check_quota(sql, pool, err) != STATUS_OK) {
+        return (int)err->code;
     }
     struct settings *root = &devices_add(&profile->devices, "root", in->arena)->options;
     settings_set(root, "type", "disk", in->arena);

@@ -66,6 +66,11 @@ def size_without_effect_is_refused() -> None:
     refuses(member, "a size only with dir.filesystem=xfs", "storage create plain dir")
     run(member, "storage delete plain")
     create_pool(cluster, "fast", "btrfs")
+    for one in cluster:
+        run(member, f"network create lan --type macvlan parent=lo --target {one.name}")
+    run(member, "network create lan --type macvlan")
+    refuses(member, 'set up the project without a disk quota, or use the pool "fast"',
+            "project setup team -c limits.disk=1GiB --network lan")
     run(member, "init --empty free --target node1", "storage volume create default free",
         "init --empty sized -s fast -d root,size=50MiB", "storage volume create fast sized size=20MiB",
         "storage volume create default disk --type block size=8MiB")
