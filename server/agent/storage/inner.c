@@ -2,6 +2,7 @@
 #include "inner.h"
 
 #include "pools.h"
+#include "volume_quota.h"
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -41,27 +42,31 @@ static bool is_listed(const struct inner_volumes *inner, const char *path)
     return false;
 }
 
-void inner__prepare(struct host *host, const PoolSpec *spec, const char *volume, const json_t *told)
+int inner__prepare(struct host *host, const PoolSpec *spec, const char *volume, const json_t *told, int64_t quota,
+                   struct error *err)
 {
     struct pool pool;
     struct inner_volumes inner = {0};
     const json_t *one;
     size_t i;
-    int status = pool__open(host, spec, &pool, ERROR_IGNORED);
-    if (!status && pool.driver->inner_list)
-        status = pool.driver->inner_list(volume, &inner, ERROR_IGNORED);
+    int status = pool__open(host, spec, &pool, err);
+    const bool knows_inner =
+        !status && pool.driver->inner_list && pool.driver->inner_list(volume, &inner, ERROR_IGNORED) == STATUS_OK;
     for (size_t k = 0; k < inner.count; k++)
         pool.driver->inner_lock(volume, inner.items[k].path, false, ERROR_IGNORED);
     json_array_foreach((json_t *)(uintptr_t)told, i, one)
     {
         const char *path = path_in_rootfs(one);
         struct error why = ERROR_INIT;
-        if (!status && pool.driver->inner_make && path && !is_listed(&inner, path) &&
+        if (knows_inner && pool.driver->inner_make && path && !is_listed(&inner, path) &&
             pool.driver->inner_make(volume, path, NULL, &why))
             log_info("migration.subvolume", "text=\"%s\"", why.text);
     }
+    if (!status)
+        status = volume_quota__confine(&pool, volume, quota, err);
     inner_volumes_free(&inner);
     pool__close(&pool);
+    return status;
 }
 
 int inner__finish(struct host *host, const PoolSpec *spec, const char *volume, const json_t *told, struct error *err)

@@ -80,15 +80,19 @@ static bool needs_bound(const struct volume_plan *plan)
            (driver->volume_limit != NULL || (driver->volume_quota != NULL && lacks_size));
 }
 
+/* An update may write a file before it deletes another. */
+int64_t volume_quota__arrival_limit(int64_t bytes, bool is_update)
+{
+    if (bytes == 0 || bytes > INT64_MAX / 4) {
+        return 0;
+    }
+    return (is_update ? 2 * bytes : bytes) + bytes / OVERRUN_DIVISOR + RESERVED_BYTES;
+}
+
 int volume_quota__begin_arrival(const struct volume_plan *plan, const char *folder, bool is_clone, struct error *err)
 {
-    const int64_t most = plan->size > plan->quota ? plan->size : plan->quota;
-    if (!needs_bound(plan) || most > INT64_MAX / 4) {
-        return STATUS_OK;
-    }
-    /* An update may write a file before it deletes another. */
-    return volumes__set_limit(plan->pool, folder,
-                              (is_clone ? 2 * most : most) + most / OVERRUN_DIVISOR + RESERVED_BYTES, err);
+    const int64_t limit = volume_quota__arrival_limit(plan->size > plan->quota ? plan->size : plan->quota, is_clone);
+    return needs_bound(plan) && limit > 0 ? volumes__set_limit(plan->pool, folder, limit, err) : STATUS_OK;
 }
 
 int volume_quota__end_arrival(const struct volume_plan *plan, const char *folder, struct error *err)

@@ -10,6 +10,8 @@ int volume_quota__measure(const struct pool *pool, const char *path, bool has_di
 /* Adds a snapshot that has just arrived to *total, and fails once the snapshots alone exceed the whole quota. */
 int volume_quota__add_snapshot(struct host *host, const VolumeSpec *snapshot, int64_t *total, struct error *err);
 
+/* Returns the limit under which content of `bytes` can arrive, or 0 for none. */
+int64_t volume_quota__arrival_limit(int64_t bytes, bool is_update);
 /* For the unfinished `folder` of a plan. The first limits what arriving data can write. The second ends that limit, and
  * refuses content that exceeds the plan's size. Both do nothing for other plans. */
 int volume_quota__begin_arrival(const struct volume_plan *plan, const char *folder, bool is_clone, struct error *err);

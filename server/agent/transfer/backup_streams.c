@@ -7,6 +7,7 @@
 #include "received_owners.h"
 #include "server/agent/runtime/abilities.h"
 #include "server/agent/storage/idmaps.h"
+#include "server/agent/storage/volume_quota.h"
 #include "server/agent/storage/volumes.h"
 #include "server/agent/system/helper.h"
 #include "server/agent/system/host_context.h"
@@ -570,6 +571,12 @@ static int lock_inner(const struct pool *pool, const struct unpacking *in, const
     return status;
 }
 
+/* What the volumes of all streams may hold together, or 0 for no limit. */
+static int64_t limit_of_streams(const struct unpacking *in)
+{
+    return volume_quota__arrival_limit(in->volume != NULL ? in->volume->quota : in->spec->quota, true);
+}
+
 static int receive_streams(const struct pool *pool, const struct unpacking *in, const char *file, const json_t *index,
                            const json_t *streams, const char *folder, bool disks, struct error *err)
 {
@@ -579,8 +586,8 @@ static int receive_streams(const struct pool *pool, const struct unpacking *in, 
     {
         json_array_append(names, json_object_get(one, "name"));
     }
-    json_t *args = json_pack("{s:s, s:s, s:o, s:b, s:b}", "file", file, "volume", folder, "streams", names, "devices",
-                             0, "disks", (int)disks);
+    json_t *args = json_pack("{s:s, s:s, s:o, s:b, s:b, s:I}", "file", file, "volume", folder, "streams", names,
+                             "devices", 0, "disks", (int)disks, "bytes_max", (json_int_t)limit_of_streams(in));
     int status = args ? host__helper(pool->host, "receive", args, HELPER_TRANSFER_MS_MAX, &made, err)
                       : error_set(err, STATUS_INVALID_ARGUMENT, "Path is not UTF-8: %s", folder);
     const json_t *received = json_object_get(made, "made");
@@ -602,8 +609,10 @@ static int receive_all(const struct pool *pool, const struct unpacking *in, cons
     json_t *streams = json_array();
     drop_volume(pool->host, folder);
     char *whole = xasprintf("%s/" WHOLE, folder);
+    const int64_t limit = limit_of_streams(in); /* setting it also enables the pool's quotas, which the helper needs */
     const bool received = list_streams(in, index, streams, err) == STATUS_OK &&
                           pool->driver->volume_make(pool, folder, 0, err) == STATUS_OK &&
+                          (limit == 0 || volumes__set_limit(pool, folder, limit, err) == STATUS_OK) &&
                           receive_streams(pool, in, file, index, streams, folder, disks, err) == STATUS_OK;
     const int status = received ? file_write_atomic(whole, "", 0, 0600, err) : (int)err->code;
     json_decref(streams);

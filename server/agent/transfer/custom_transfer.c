@@ -75,8 +75,8 @@ int custom__receive(struct host *host, const struct custom_transfer *how, const 
     if (how->disk) {
         return receive_disk(host, how, folder, lane, err);
     }
-    inner__prepare(host, how->volume->pool, folder, how->inner);
-    if (id_ranges_of_volume(folder, host->map.size, &disk, err) != STATUS_OK) {
+    if (inner__prepare(host, how->volume->pool, folder, how->inner, how->volume->quota, err) != STATUS_OK ||
+        id_ranges_of_volume(folder, host->map.size, &disk, err) != STATUS_OK) {
         return (int)err->code;
     }
     status = receive_files(host, how, folder, &disk, lane, err);

@@ -182,8 +182,9 @@ static int receive_one(struct migration_receiver *in, const char *former, const 
                                   .options = options,
                                   .former = former,
                                   .links = links};
-    inner__prepare(in->host, in->request->spec->pool, in->folder, inner);
-    if (migrate__run_rsync(in->host, in->session, job, err) != STATUS_OK ||
+    if (inner__prepare(in->host, in->request->spec->pool, in->folder, inner, in->request->spec->quota, err) !=
+            STATUS_OK ||
+        migrate__run_rsync(in->host, in->session, job, err) != STATUS_OK ||
         inner__finish(in->host, in->request->spec->pool, in->folder, inner, err) != STATUS_OK ||
         empty_root__complete(in->folder, &in->ids, err) != STATUS_OK) {
         return (int)err->code;

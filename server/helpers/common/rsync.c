@@ -216,8 +216,9 @@ static int check_exit_status(int exit_status, const char *program, const char *s
         return STATUS_OK;
     if (code < 0)
         return error_set(err, STATUS_UNAVAILABLE, "%s was killed by signal %d", program, WTERMSIG(exit_status));
-    return error_set(err, strstr(said, "No space left") ? STATUS_RESOURCE_EXHAUSTED : STATUS_DATA_LOSS,
-                     "%s failed (%d): %s", program, code, said);
+    const bool is_full = strstr(said, "No space left") != NULL || strstr(said, "Disk quota exceeded") != NULL;
+    return error_set(err, is_full ? STATUS_RESOURCE_EXHAUSTED : STATUS_DATA_LOSS, "%s failed (%d): %s", program, code,
+                     said);
 }
 
 static int run_job(const struct sandbox_job *job, struct error *err)

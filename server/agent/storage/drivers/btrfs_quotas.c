@@ -4,6 +4,7 @@
 
 #include "proto/core/cleanup.h"
 #include "server/agent/system/threads.h"
+#include "server/model/storage/qgroups.h"
 #include <btrfsutil.h>
 #include <dirent.h>
 #include <errno.h>
@@ -21,14 +22,6 @@ enum { WATCH_INTERVAL_MS = 5000, ATTRIBUTE_BYTES_MAX = 64 };
 
 /* With a volume's ID, this names the quota group of level 1 that it shares with its nested subvolumes, if any. */
 constexpr uint64_t SHARED_GROUP = UINT64_C(1) << 48;
-
-static int set_qgroup_limit(int fd, uint64_t id, int64_t bytes)
-{
-    struct btrfs_ioctl_qgroup_limit_args args = {
-        .qgroupid = id,
-        .lim = {.flags = BTRFS_QGROUP_LIMIT_MAX_RFER, .max_rfer = bytes ? (uint64_t)bytes : UINT64_MAX}};
-    return ioctl(fd, BTRFS_IOC_QGROUP_LIMIT, &args);
-}
 
 static int enable_quotas(int fd, struct error *err)
 {
@@ -49,44 +42,16 @@ int btrfs__limit(const char *path, int64_t bytes, struct error *err)
     enum btrfs_util_error code = btrfs_util_subvolume_id_fd(fd, &id);
     if (code)
         status = btrfs__error(code, "set the volume's quota", err);
-    else if (set_qgroup_limit(fd, id, bytes) < 0 && bytes) { /* if quotas are off, there is no limit to remove */
+    else if (qgroup_set_limit(fd, id, bytes) < 0 && bytes) { /* if quotas are off, there is no limit to remove */
         status = enable_quotas(fd, err);
-        if (!status && set_qgroup_limit(fd, id, bytes) < 0)
+        if (!status && qgroup_set_limit(fd, id, bytes) < 0)
             status = error_errno(err, errno, "Failed to set the volume's quota");
     }
     if (status == STATUS_OK) {
-        (void)set_qgroup_limit(fd, SHARED_GROUP | id, bytes); /* most volumes have none */
+        (void)qgroup_set_limit(fd, SHARED_GROUP | id, bytes); /* most volumes have none */
     }
     close(fd);
     return status;
-}
-
-/* Reads the number at `offset` in a group's item of the quota tree, or returns -1. */
-static int64_t read_group_item(int fd, uint64_t group, uint32_t type, size_t offset)
-{
-    struct btrfs_ioctl_search_args args = {.key = {.tree_id = BTRFS_QUOTA_TREE_OBJECTID,
-                                                   .min_type = type,
-                                                   .max_type = type,
-                                                   .min_offset = group,
-                                                   .max_offset = group,
-                                                   .max_transid = UINT64_MAX,
-                                                   .nr_items = 1}};
-    struct btrfs_ioctl_search_header header;
-    uint64_t item = 0;
-    if (ioctl(fd, BTRFS_IOC_TREE_SEARCH, &args) != 0 || args.key.nr_items != 1) {
-        return -1;
-    }
-    memcpy(&header, args.buf, sizeof header);
-    if (header.type != type || header.offset != group || header.len < offset + sizeof item) {
-        return -1;
-    }
-    memcpy(&item, args.buf + sizeof header + offset, sizeof item);
-    return (int64_t)le64toh(item);
-}
-
-static int64_t group_used(int fd, uint64_t group)
-{
-    return read_group_item(fd, group, BTRFS_QGROUP_INFO_KEY, offsetof(struct btrfs_qgroup_info_item, rfer));
 }
 
 /* Returns -1 after a failure. */
@@ -108,7 +73,7 @@ int64_t btrfs__used(const char *path)
     if (fd < 0) {
         return -1;
     }
-    const int64_t own = group_used(fd, id), shared = group_used(fd, SHARED_GROUP | id);
+    const int64_t own = qgroup_used(fd, id), shared = qgroup_used(fd, SHARED_GROUP | id);
     return shared > own ? shared : own;
 }
 
@@ -116,8 +81,9 @@ int64_t btrfs__quota(const char *path)
 {
     uint64_t id = 0;
     AUTO(close_descriptor) const int fd = open_subvolume(path, &id);
-    return fd < 0 ? -1
-                  : read_group_item(fd, id, BTRFS_QGROUP_LIMIT_KEY, offsetof(struct btrfs_qgroup_limit_item, max_rfer));
+    return fd < 0
+               ? -1
+               : qgroup_read_item(fd, id, BTRFS_QGROUP_LIMIT_KEY, offsetof(struct btrfs_qgroup_limit_item, max_rfer));
 }
 
 /* ---- inconsistent quotas ----
@@ -200,7 +166,7 @@ static bool visit_subvolumes(int fd, uint64_t top, bool (*visit)(int fd, uint64_
 
 static bool add_used(int fd, uint64_t id, void *ud)
 {
-    const int64_t used = group_used(fd, id);
+    const int64_t used = qgroup_used(fd, id);
     *(int64_t *)ud += used;
     return used >= 0;
 }
@@ -243,7 +209,7 @@ int btrfs__confine(const char *path, struct error *err)
     struct joining in = {.group = SHARED_GROUP | id};
     struct btrfs_ioctl_qgroup_create_args group = {.create = 1, .qgroupid = in.group};
     if (fd < 0 || (ioctl(fd, BTRFS_IOC_QGROUP_CREATE, &group) < 0 && errno != EEXIST) ||
-        !visit_subvolumes(fd, id, join_group, &in) || set_qgroup_limit(fd, in.group, limit) < 0) {
+        !visit_subvolumes(fd, id, join_group, &in) || qgroup_set_limit(fd, in.group, limit) < 0) {
         return error_errno(err, errno, "Failed to limit the subvolumes in the volume");
     }
     if (in.needs_rescan) { /* they share data with a snapshot */

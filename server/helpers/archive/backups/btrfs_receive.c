@@ -1,10 +1,12 @@
 /* `receive`: restores volumes that a backup stores as btrfs streams. The file is untrusted, so a child without
  * privileges reads it, and `btrfs receive` sees only the target directory (../common/rsync.c). */
+#include "proto/core/cleanup.h"
 #include "server/helpers/archive/archive_io.h"
 #include "server/helpers/archive/commands.h"
 #include "server/helpers/common/confine.h"
 #include "server/helpers/common/rsync.h"
 #include "server/model/storage/file_flags.h"
+#include "server/model/storage/qgroups.h"
 #include <dirent.h>
 #include <endian.h>
 #include <errno.h>
@@ -17,6 +19,7 @@
 #include <unistd.h>
 
 enum { READER_MEMORY_BYTES_MAX = 1 << 30, BLOCK_BYTES = 256 << 10, LOOK_MS = 2, CREATION_MS_MAX = 60 * 1000 };
+enum { STREAM_HEADER_BYTES = 17, COMMAND_SUBVOLUME = 1, COMMAND_SNAPSHOT = 2, COMMAND_END = 21 }; /* of btrfs */
 
 struct reader_report {
     int status;
@@ -28,6 +31,7 @@ struct receive_job {
     size_t next; /* the first stream that was not received yet */
     int volume;
     bool devices, disks;
+    int64_t bytes_max, bytes; /* of all subvolumes together: the limit, or 0, and what they hold */
     json_t *made;
 };
 
@@ -111,6 +115,12 @@ static int find_received(int volume, const char *folder, json_t *out, struct err
     return status;
 }
 
+static int open_received(int volume, const char *folder, const json_t *name)
+{
+    AUTO(free_memory) char *path = xasprintf("%s/%s", folder, json_string_value(name));
+    return openat(volume, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+}
+
 static bool relay_bytes(int from, int to, int64_t size)
 {
     for (ssize_t n = 1; size > 0 && n > 0; size -= n > 0 ? n : 0) {
@@ -119,59 +129,97 @@ static bool relay_bytes(int from, int to, int64_t size)
     return size == 0;
 }
 
-/* Waits until the program has created the subvolume, or has closed its pipe. Without the flag, a disk still works. */
-static void disable_copy_on_write(int volume, const char *folder, int pipe)
+/* Waits until the program has created the subvolume. Returns -1 if it has closed its pipe instead. */
+static int await_subvolume(int volume, const char *folder, int pipe)
 {
-    json_t *found = json_array();
+    json_auto_t *found = json_array();
     for (int waited_ms = 0; find_received(volume, folder, found, ERROR_IGNORED) != STATUS_OK; waited_ms += LOOK_MS) {
         if (waited_ms >= CREATION_MS_MAX || poll(&(struct pollfd){pipe, 0, 0}, 1, LOOK_MS) > 0) {
-            return; /* the exit releases everything */
+            return -1;
         }
     }
-    char *path = xasprintf("%s/%s", folder, json_string_value(json_array_get(found, 0)));
-    (void)file_flags_disable_copy_on_write(openat(volume, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC));
-    free(path);
+    return open_received(volume, folder, json_array_get(found, 0));
 }
 
-/* A stream lacks the flag that turns copy-on-write off, and only an empty file can get it. The first command creates
- * the subvolume, so the rest is held back until that has the flag for its new files. A difference inherits the flag
- * from its parent. Subtracts the bytes that it passes from *size. */
-static bool relay_first_command(int volume, const char *folder, int from, int to, int64_t *size)
+/* Passes on the next `count` of the stream's *size bytes, and keeps them in `data`. */
+static bool relay_header(int from, int to, void *data, size_t count, int64_t *size)
 {
-    enum { CREATE_SUBVOLUME = 1 };
+    *size -= (int64_t)count;
+    for (size_t done = 0; done < count;) {
+        const ssize_t n = *size >= 0 ? read(from, (char *)data + done, count - done) : -1;
+        if (n <= 0) {
+            return false;
+        }
+        done += (size_t)n;
+    }
+    return helper__write_all(to, data, count) == 0;
+}
+
+/* Passes on one command and sets *type. Only the first may create a subvolume, because no other would get a limit. */
+static bool relay_command(int from, int to, bool is_first, uint16_t *type, int64_t *size)
+{
     struct __attribute__((packed)) {
-        char magic[13];
-        uint32_t version, length;
-        uint16_t command;
+        uint32_t length;
+        uint16_t type;
         uint32_t checksum;
-    } start;
-    if (*size < (int64_t)sizeof start) {
-        return true;
-    }
-    ssize_t count = 1;
-    for (size_t done = 0; done < sizeof start && count > 0; done += (size_t)count) {
-        count = read(from, (char *)&start + done, sizeof start - done);
-    }
-    *size -= (int64_t)sizeof start;
-    if (count <= 0 || helper__write_all(to, &start, sizeof start) < 0) {
+    } command;
+    if (!relay_header(from, to, &command, sizeof command, size)) {
         return false;
     }
-    if (le16toh(start.command) != CREATE_SUBVOLUME || le32toh(start.length) > *size) {
-        return true;
-    }
-    *size -= le32toh(start.length);
-    if (!relay_bytes(from, to, le32toh(start.length))) {
+    *type = le16toh(command.type);
+    *size -= le32toh(command.length);
+    return is_first == (*type == COMMAND_SUBVOLUME || *type == COMMAND_SNAPSHOT) && *size >= 0 &&
+           relay_bytes(from, to, le32toh(command.length));
+}
+
+/* The first command creates the subvolume, and the rest is held back until that has its limit and its flag. A stream
+ * lacks the flag that turns copy-on-write off, and only an empty file can get it. A difference inherits the flag from
+ * its parent. */
+static bool relay_prepared(const struct receive_job *in, const char *folder, int from, int to, int64_t size)
+{
+    char header[STREAM_HEADER_BYTES];
+    uint16_t type = 0;
+    if (!relay_header(from, to, header, sizeof header, &size) || !relay_command(from, to, true, &type, &size)) {
         return false;
     }
-    disable_copy_on_write(volume, folder, to);
-    return true;
+    const int subvolume = await_subvolume(in->volume, folder, to); /* the exit closes it */
+    if (in->disks && type == COMMAND_SUBVOLUME) {
+        (void)file_flags_disable_copy_on_write(subvolume); /* without the flag, a disk still works */
+    }
+    if (in->bytes_max == 0) {
+        return relay_bytes(from, to, size);
+    }
+    bool goes_on = qgroup_set_limit(subvolume, 0, in->bytes_max - in->bytes) == 0;
+    while (goes_on && type != COMMAND_END) {
+        goes_on = relay_command(from, to, false, &type, &size);
+    }
+    return goes_on && size == 0;
 }
 
 /* A child that copies one stream to a separate pipe, so that the program sees its end. Never returns. */
 static void run_relay(const struct receive_job *in, const char *folder, int from, int to, int64_t size)
 {
-    const bool begun = !in->disks || relay_first_command(in->volume, folder, from, to, &size);
-    _exit(begun && relay_bytes(from, to, size) ? 0 : 1);
+    const bool relayed =
+        in->disks || in->bytes_max > 0 ? relay_prepared(in, folder, from, to, size) : relay_bytes(from, to, size);
+    _exit(relayed ? 0 : 1);
+}
+
+/* Adds the last subvolume to in->bytes, and removes its limit, which clones would inherit. */
+static int count_received(struct receive_job *in, const char *folder, struct error *err)
+{
+    struct btrfs_ioctl_ino_lookup_args subvolume = {.objectid = BTRFS_FIRST_FREE_OBJECTID};
+    AUTO(close_descriptor) const int fd = open_received(in->volume, folder, json_array_get(in->made, in->next - 1));
+    if (fd < 0 || syncfs(fd) < 0 || ioctl(fd, BTRFS_IOC_INO_LOOKUP, &subvolume) < 0 || qgroup_set_limit(fd, 0, 0) < 0) {
+        return error_errno(err, errno, "Failed to measure a received volume");
+    }
+    const int64_t used = qgroup_used(fd, subvolume.treeid);
+    if (used < 0) {
+        return error_set(err, STATUS_INTERNAL, "A received volume has no quota group");
+    }
+    in->bytes += used;
+    return in->bytes < in->bytes_max
+               ? STATUS_OK
+               : error_set(err, STATUS_FAILED_PRECONDITION, "The backup holds more than the project's disk quota");
 }
 
 static int receive_next(struct receive_job *in, int streams, int64_t size, struct error *err)
@@ -197,10 +245,10 @@ static int receive_next(struct receive_job *in, int streams, int64_t size, struc
     if (status == STATUS_OK && wait_status != 0) {
         return error_set(err, STATUS_DATA_LOSS, "A stream of the backup was not received completely");
     }
-    if (status != STATUS_OK) {
-        return status;
+    if (status != STATUS_OK || find_received(in->volume, folder, in->made, err) != STATUS_OK) {
+        return (int)err->code;
     }
-    return find_received(in->volume, folder, in->made, err);
+    return in->bytes_max > 0 ? count_received(in, folder, err) : STATUS_OK;
 }
 
 /* ---- all streams ---- */
@@ -267,15 +315,17 @@ static int receive_all(const char *backup, struct receive_job *in, struct error 
 }
 
 /* Input: "file" (the backup), "volume" (a subvolume), "streams" (names in the backup, each after its parents),
- * "devices" (create device nodes) and "disks" (turn copy-on-write off). Output: "made", the name of each stream's
- * subvolume in the directories "0", "1" and so on. */
+ * "devices" (create device nodes), "disks" (turn copy-on-write off) and "bytes_max" (0, or what all subvolumes may hold
+ * together; the pool must have quotas). Output: "made", the name of each stream's subvolume in the directories "0", "1"
+ * and so on. */
 int helper__receive(const json_t *in, json_t *out, struct error *err)
 {
     struct receive_job receiving = {
         .names = json_object_get(in, "streams"),
         .volume = open(helper__text(in, "volume"), O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW),
         .devices = json_is_true(json_object_get(in, "devices")),
-        .disks = json_is_true(json_object_get(in, "disks"))};
+        .disks = json_is_true(json_object_get(in, "disks")),
+        .bytes_max = json_integer_value(json_object_get(in, "bytes_max"))};
     if (receiving.volume < 0) {
         return error_errno(err, errno, "Failed to open the target directory");
     }
