@@ -550,6 +550,7 @@ static int finish_volume(const struct volume_plan *plan, const char *folder, str
     }
     struct path_lock lock; /* no request may mount or discard the replaced volume meanwhile */
     path_lock__take(&lock, plan->path);
+    place_marks__allow_replacement(plan->path);
     const int put = put_shared(plan, folder, err);
     path_lock__release(&lock);
     /* Such a driver has unmounted the volumes for the rename. */
