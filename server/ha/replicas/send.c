@@ -440,8 +440,7 @@ static int send_to_recipients(struct sending *in, struct error *err)
     }
     if (op_check_cancelled(in->op, err) != STATUS_OK || check_not_held(in, err) != STATUS_OK ||
         snapshot_source(in, err) != STATUS_OK || op_check_cancelled(in->op, err) != STATUS_OK ||
-        send_place_advance(in->op, in->instance, &in->snapshot, in->lineage, &in->sources, err) != STATUS_OK ||
-        keep_last_contents(in, err) != STATUS_OK) {
+        send_place_advance(in, err) != STATUS_OK || keep_last_contents(in, err) != STATUS_OK) {
         return (int)err->code;
     }
     sending_serve_members(in);

@@ -5,11 +5,12 @@
 
 #include "server/services/instances/move/source_places.h"
 
-/* Call it after `sent` has been captured, and before any replica is changed. If a disk may have gone back to an older
- * state, the newer replicas become `-lost` instances, and the result is ABORTED: the update must start again. */
-int send_place_advance(struct op *op, const struct instance *instance,
-                       const Covey__Internal__V1__SnapshotVolumeRequest *sent, const char *lineage,
-                       struct replica_sources *sources, struct error *err);
+struct sending;
+
+/* Call it after the hidden snapshots, and before any replica is changed. If a disk may have gone back to an older
+ * state, the newer replicas become `-lost` instances, the snapshots that the disk lacks leave the instance, and the
+ * result is ABORTED: the update must start again. */
+int send_place_advance(struct sending *update, struct error *err);
 /* Inside a write: the replicas that exceed `older` become `-lost` instances; all of them if it has no place. */
 int send_place_keep_newer(struct sql *sql, int64_t instance, const struct older_source *older, struct arena *arena,
                           struct error *err);
