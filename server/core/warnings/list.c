@@ -151,6 +151,23 @@ static const char *advise_deletions(const struct left_volumes *left, const char 
     return text;
 }
 
+static int advise_older_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
+                             const char **advice, struct error *err)
+{
+    struct sql_stmt *row = sql_query(sql,
+                                     "SELECT n.name FROM instances_lost_places l JOIN instances i ON i.id = l.lost_id"
+                                     " JOIN nodes n ON n.id = i.node_id WHERE l.is_older AND i.name = ?2"
+                                     " AND i.project_id = (SELECT id FROM projects WHERE name = ?1)",
+                                     "ss", project, name);
+    if (sql_next(row)) {
+        *advice = arena_printf(arena,
+                               "A disk of %s has gone back to an older state or has lost files, so %s or one of its "
+                               "volumes lacks writes that it had. Look for them on a newer disk or in a backup.",
+                               sql_text(row, 0), name);
+    }
+    return sql_done(row, err);
+}
+
 /* Sets *advice if the pool of a `-lost` instance, or of this volume of it, cannot supply its files. */
 static int advise_lost_pool(struct sql *sql, const char *project, const char *name, const struct left_volume *volume,
                             struct arena *arena, const char **advice, struct error *err)
@@ -190,7 +207,10 @@ static int advise_lost_pool(struct sql *sql, const char *project, const char *na
                                    advice_word(pool.name, arena), member);
         }
     }
-    return sql_done(row, err);
+    if (sql_done(row, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return *advice == NULL && volume == NULL ? advise_older_disk(sql, project, name, arena, advice, err) : STATUS_OK;
 }
 
 int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,

@@ -71,7 +71,7 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         " JOIN storage_volumes v ON v.id = m.storage_volume_id JOIN storage_pools o ON o.id = v.storage_pool_id"
         " WHERE m.key = ?1 AND m.value = CAST(i.id AS TEXT)),"
         " (SELECT o.name FROM instances_lost_replicas r JOIN instances o ON o.id = r.instance_id WHERE r.lost_id = "
-        "i.id)"
+        "i.id), i.id IN (SELECT lost_id FROM instances_lost_places WHERE is_older)"
         " FROM instances_config c JOIN instances i ON i.id = c.instance_id JOIN projects p ON p.id = i.project_id"
         " JOIN nodes n ON n.id = i.node_id WHERE c.key = ?1 AND i.phase = 0 AND n.state = ?2 AND n.online"
         " AND i.id NOT IN (SELECT l.instance_id FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id)",
@@ -80,7 +80,10 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         const char *volumes = sql_text(row, 3);
         const char *cause = "The failure of its member has left this old copy of an instance behind. It may have data "
                             "that no other copy has, and takes disk space";
-        if (!str_empty(sql_text(row, 4))) {
+        if (sql_int(row, 5) != 0) {
+            cause = "A disk of its member has lost data since this old copy of an instance was left behind. The rest "
+                    "takes disk space";
+        } else if (!str_empty(sql_text(row, 4))) {
             cause = arena_printf(arena,
                                  "This former replica has data that instance \"%s\" lacks. It may be the newest "
                                  "surviving copy of that data, and takes disk space",

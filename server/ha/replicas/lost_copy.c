@@ -8,6 +8,7 @@
 #include "server/services/instances/create/copy_source.h"
 #include "server/services/instances/guest/guest_changes.h"
 #include "server/services/instances/machines/saved_state.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/snapshots/references.h"
 #include "server/services/volumes/bindings.h"
@@ -151,6 +152,7 @@ int lost_copy_insert(struct sql *sql, const struct instance *now, struct arena *
         arena_printf(arena, "Data that failed member %s held for instance %s", now->member_name, now->name);
     if (lost_copy_insert_row(sql, now, 1, description, arena, id, name, err) != STATUS_OK ||
         lineage_inherit(sql, now->id, *id, err) != STATUS_OK ||
+        source_places_record_lost(sql, now, *id, arena, err) != STATUS_OK ||
         sql_exec(sql, err, "UPDATE instances_snapshots SET instance_id = ?2 WHERE instance_id = ?1", "ii", now->id,
                  *id) != STATUS_OK) {
         return (int)err->code;

@@ -1,6 +1,7 @@
 /* The warning about a failover. If writes were lost, it lasts as long as the instance that has them. */
 #include "failover.h"
 
+#include "lost_disks.h"
 #include "newer_copies.h"
 #include "proto/core/time_text.h"
 #include "server/core/warnings/warnings.h"
@@ -69,7 +70,7 @@ static const char *describe(const struct failover_switch *over, const struct rep
     const char *volumes = name_left_volumes(&over->volumes, arena);
     if (!chosen->lossless) {
         /* The text is stored, so it must stay true after the member's return. */
-        return arena_printf(arena, "%s. Later writes are missing; they are on %s, in instance \"%s\"%s", moved,
+        return arena_printf(arena, "%s. Later writes are " WRITES_ARE_ON "%s, in instance \"%s\"%s", moved,
                             over->was->member_name, over->left, volumes);
     }
     return arena_printf(arena, "%s. The old data on %s is in instance \"%s\"%s; delete it when no longer required",

@@ -46,7 +46,8 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
                   "SELECT i.name, n.name, l.taken_date, p.name, i.type FROM instances_lost_replicas l"
                   " JOIN instances i ON i.id = l.lost_id JOIN nodes n ON n.id = i.node_id"
                   " JOIN projects p ON p.id = i.project_id JOIN instances_config c ON c.instance_id = i.id"
-                  " AND c.key = '" QUOTA_LEFT "' WHERE l.instance_id = ?1 AND i.id > ?2 ORDER BY i.id",
+                  " AND c.key = '" QUOTA_LEFT "' WHERE l.instance_id = ?1 AND i.id > ?2"
+                  " AND i.id NOT IN (SELECT lost_id FROM instances_lost_places WHERE is_older) ORDER BY i.id",
                   "ii", instance->id, after);
     while (sql_next(row)) {
         char taken[TIME_TEXT_SIZE];

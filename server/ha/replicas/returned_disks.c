@@ -2,6 +2,7 @@
  * (docs/design/failover.md). A new leader examines all members. Thread: the scheduler's. */
 #include "verify.h"
 
+#include "lost_disks.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/speedup.h"
 #include "queue.h"
@@ -11,6 +12,7 @@
 #include "server/services/instances/move/source_places.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/placement/candidates.h"
+#include "server/services/volumes/guard.h"
 #include <inttypes.h>
 #include <jansson.h>
 #include <sys/param.h>
@@ -47,7 +49,7 @@ struct older_instance {
 };
 
 /* Until an update has kept the newer replicas, nothing reports the loss, and new backups count as newer than them. The
- * files of an instance that has failed may be damaged, and @never keeps the replicas as they are. */
+ * files of an instance that has failed may be damaged. Like any repair, this ignores the schedule. */
 static int request_update(struct sql *sql, void *ud, struct error *err)
 {
     const struct older_instance *in = ud;
@@ -57,8 +59,7 @@ static int request_update(struct sql *sql, void *ud, struct error *err)
         power_read(sql, in->id, in->arena, &power, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (replicas_wanted(one) > 0 && str_empty(power.error) &&
-        !str_eq(settings_get(&one->expanded.config, REPLICA_SCHEDULE), "@never")) {
+    if (replicas_wanted(one) > 0 && str_empty(power.error)) {
         replicas_queue_add(one->id, one->project, one->name, QUEUE_REPAIR);
     }
     return STATUS_OK;
@@ -84,7 +85,7 @@ static bool examine_member(uint64_t member)
         }
         is_complete = is_complete && status == STATUS_OK;
     }
-    return is_complete;
+    return status != STATUS_DEADLINE_EXCEEDED && lost_disks_examine(member, &arena) && is_complete;
 }
 
 static void examine_returned(void)
@@ -121,4 +122,5 @@ void returned_disks_register(void)
     static const struct scheduler_job job = {
         .name = "returned-disks", .interval_ms = ROUND_MS, .run = examine_returned};
     scheduler_add(&job);
+    volume_guard_replicas_with(source_places_guard_volume);
 }

@@ -3,6 +3,7 @@
  * Handlers run on the leader, on worker threads. */
 #include "admission.h"
 #include "backup_rows.h"
+#include "guard.h"
 #include "handlers.h"
 #include "nfs.h"
 #include "replica_parts.h"
@@ -394,6 +395,7 @@ struct removal {
     struct volume *volume;
     Covey__Internal__V1__VolumeSpec *spec;
     int64_t is_lost_copy; /* its disk may never return, so the deletion does not wait for its pool */
+    struct error refusal; /* because of its replicas; that of a volume in use comes first */
 };
 
 /* A restricted client learns only about the users in its own projects. */
@@ -421,6 +423,10 @@ static int write_removed(struct sql *sql, void *ud, struct buf *result, struct e
     if (count > 0) {
         error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "The storage volume is still in use");
         return hint_users(in, users, count, err);
+    }
+    if (in->refusal.code != STATUS_OK) {
+        *err = in->refusal;
+        return (int)err->code;
     }
     const struct copied_source source = {.type = JOB_ON_VOLUME, .id = in->volume->id};
     if (copied_source_check_unread(sql, source, in->requestor, err) != STATUS_OK) {
@@ -460,6 +466,9 @@ static int delete_locked(struct rpc_call *call, struct removal *in, struct error
     if (there && (copied_source_await_unread(source, in->requestor, err) != STATUS_OK ||
                   job_begin_one(JOB_VOLUME_DELETE, id, JOB_WAIT_USER, &job, err) != STATUS_OK)) {
         return (int)err->code;
+    }
+    if (there) {
+        volume_guard_replicas(id, in->filter.project, in->arena, &in->refusal);
     }
     return daemon_write_call(call, "delete", write_removed, in, NULL, NULL, err);
 }

@@ -39,3 +39,16 @@ int volume_guard_content(struct sql *sql, const struct volume *volume, enum data
     arena_init(&arena);
     return guard_users(sql, volume, loss, project, &arena, err);
 }
+
+static volume_replicas_guard *replicas_guard;
+
+void volume_guard_replicas_with(volume_replicas_guard *guard)
+{
+    replicas_guard = guard;
+}
+
+int volume_guard_replicas(int64_t volume, const char *project, struct arena *arena, struct error *err)
+{
+    covey_assert(replicas_guard != NULL);
+    return replicas_guard(volume, project, arena, err);
+}

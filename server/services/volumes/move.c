@@ -2,6 +2,7 @@
  * destination gets copies, one transaction switches the volume over, and the former copies are removed. A move that
  * changes only the project copies no data. */
 #include "bindings.h"
+#include "guard.h"
 #include "handlers.h"
 #include "server/core/base/strictness.h"
 #include "server/services/pools/copy_space.h"
@@ -379,6 +380,9 @@ int volume_move(struct rpc_call *call, const Request *request, const struct volu
     int checks = daemon_read(the_daemon, DB_LINEARIZABLE, plan_request, &in, NULL, err);
     if (checks == STATUS_OK && (in.task.member != in.data.member || in.data.to_pool != in.data.from_pool)) {
         checks = copy_space_check(&in.data, 1, in.task.member, in.arena, err);
+    }
+    if (checks == STATUS_OK && in.data.to_pool != in.data.from_pool) { /* the copies in the former pool are deleted */
+        checks = volume_guard_replicas(in.task.source, filter->project, in.arena, err);
     }
     struct op_spec op = {.kind = &move_kind,
                          .project = filter->project,

@@ -11,6 +11,7 @@
 #include "server/services/instances/create/create.h"
 #include "server/services/instances/create/creation_epoch.h"
 #include "server/services/instances/handlers.h"
+#include "server/services/instances/move/source_places.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/lost_data.h"
@@ -386,6 +387,9 @@ int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceReques
     }
     if (checks == STATUS_OK && data_guard_protects(&instance->expanded.config)) { /* before the wait for copies */
         checks = data_guard_refuse(instance->project, instance->name, LOSS_DELETION, err);
+    }
+    if (checks == STATUS_OK) {
+        checks = source_places_guard_instance(instance->id, arena, err);
     }
     if (checks == STATUS_OK) {
         checks = copied_source_await_unread(as_source(instance->id), in.caller, err);

@@ -305,22 +305,6 @@ static int check_rebuild(struct sql *sql, void *ud, struct error *err)
     return read_admitted(sql, in, err);
 }
 
-/* A rebuild gives up the data that the instance has, but not the data that only a replica has. */
-static int check_replicas(const struct instance *instance, struct arena *arena, struct error *err)
-{
-    struct older_source older = {};
-    if (source_places_find_older(NULL, instance->id, arena, &older, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (older.place == NULL && !older.lacks_source) {
-        return STATUS_OK;
-    }
-    error_set(err, STATUS_FAILED_PRECONDITION, "A replica of the instance has data that its member may have lost");
-    return error_hint(err,
-                      "continue from it with \"covey replica promote\", or set replica.members=0 and wait until it "
-                      "has become a -lost copy");
-}
-
 int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequest *request,
                      Covey__V1__Operation **response, struct error *err, void *ud)
 {
@@ -352,7 +336,7 @@ int rebuild_instance(struct rpc_call *call, const Covey__V1__RebuildInstanceRequ
         checks = daemon_read(the_daemon, DB_LINEARIZABLE, check_rebuild, &in, NULL, err);
     }
     if (checks == STATUS_OK) {
-        checks = check_replicas(instance, arena, err);
+        checks = source_places_guard_instance(instance->id, arena, err);
     }
     uuid_new(volume);
     Covey__V1__StringList stored = COVEY__V1__STRING_LIST__INIT;

@@ -2,7 +2,9 @@
 #include "source_places.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "proto/core/hint.h"
 #include "proto/core/time_units.h"
+#include "server/model/keys/project_name.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
@@ -23,10 +25,15 @@ typedef Covey__Internal__V1__Places Places;
 enum { PLACES_MS = 20 * 1000 }; /* without an operation */
 
 /* An instance that is restored from a backup may keep its UUID and its custom volumes, but counts from the start. */
+static char *owner_of(const struct instance *instance, struct arena *arena)
+{
+    return arena_printf(arena, "%s/%" PRId64, instance_uuid(instance), instance->id);
+}
+
 static Request build_request(const struct instance *instance, VolumeSpec **volumes, size_t count, struct arena *arena)
 {
     Request request = COVEY__INTERNAL__V1__PLACES_REQUEST__INIT;
-    request.owner = arena_printf(arena, "%s/%" PRId64, instance_uuid(instance), instance->id);
+    request.owner = owner_of(instance, arena);
     request.volumes = volumes;
     request.n_volumes = count;
     return request;
@@ -96,6 +103,7 @@ struct search {
     int64_t id;
     struct instance *instance;
     const char *own; /* its lineage */
+    int64_t only;    /* the row of the one custom volume to examine; 0 for all and the root */
     struct sourced_replica *replicas;
     size_t replica_count;
     struct replica_parts parts;
@@ -278,6 +286,9 @@ static int search_older(struct search *in, const char **place, struct error *err
     }
     for (size_t i = 0; i < in->count; i++) {
         const char *one = NULL;
+        if (in->only != 0 && in->rows[i] != in->only) {
+            continue;
+        }
         if ((in->places->exist[i] ? find_place(in, i, &one, err) : examine_missing(in, in->volumes[i], &one, err)) !=
             STATUS_OK) {
             return (int)err->code;
@@ -314,6 +325,98 @@ int source_places_catch_up(int64_t instance, struct arena *arena, bool *is_older
         }
     }
     return status;
+}
+
+/* ---- requests that discard replicated data ---- */
+
+int source_places_guard_instance(int64_t instance, struct arena *arena, struct error *err)
+{
+    struct search in = {.arena = arena, .id = instance};
+    const char *place = NULL;
+    const int status = search_older(&in, &place, err);
+    if (status != STATUS_OK || (place == NULL && !in.lacks_source)) {
+        return status;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "A replica of the instance has data that its member may have lost");
+    return error_hint(err,
+                      "continue from it with \"covey replica promote\", or set replica.members=0 and wait until it "
+                      "has become a -lost copy");
+}
+
+static int read_replicated(struct sql *sql, void *ud, struct error *err)
+{
+    struct search *in = ud;
+    return sql_get_int(sql, &in->id, err,
+                       "SELECT coalesce(min(instance_id), 0) FROM instances_replicas_parts"
+                       " WHERE storage_volume_id = ?1 AND instance_id > ?2",
+                       "ii", in->only, in->id);
+}
+
+static int refuse_for_volume(const struct instance *instance, const char *project, struct arena *arena,
+                             struct error *err)
+{
+    error_set(err, STATUS_FAILED_PRECONDITION, "A replica has data of the volume that its member may have lost");
+    if (!str_eq(instance->project, project)) {
+        return error_hint(err, "the replica is of an instance in another project; its update keeps it as a -lost copy");
+    }
+    return error_hint(err,
+                      "keep it as a -lost copy first, with \"covey replica update %s%s\", or with replica.members=0 if "
+                      "that fails",
+                      instance->name, project_option(project, arena));
+}
+
+int source_places_guard_volume(int64_t volume, const char *project, struct arena *arena, struct error *err)
+{
+    for (int64_t previous = 0;;) {
+        struct search in = {.arena = arena, .id = previous, .only = volume};
+        const char *place = NULL;
+        if (daemon_read(the_daemon, DB_LINEARIZABLE, read_replicated, &in, NULL, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (in.id == 0) {
+            return STATUS_OK;
+        }
+        if (search_older(&in, &place, err) != STATUS_OK) {
+            return error_prefix(err, "Failed to compare the volume with its replicas");
+        }
+        if (place != NULL || in.lacks_source) {
+            return refuse_for_volume(in.instance, project, arena, err);
+        }
+        previous = in.id;
+    }
+}
+
+/* ---- `-lost` instances ---- */
+
+/* Any marked replica gives a true bound, so the date only chooses the most useful one. */
+int source_places_record_lost(struct sql *sql, const struct instance *instance, int64_t lost, struct arena *arena,
+                              struct error *err)
+{
+    return sql_exec(sql, err,
+                    "INSERT INTO instances_lost_places (lost_id, owner, sources, lineage)"
+                    " SELECT i.id, ?3, r.sources, r.lineage FROM instances i, instances_replicas r WHERE i.id = ?2"
+                    " AND r.instance_id = ?1 AND r.is_marked AND instr(r.sources, ' ' || i.volume || ' ')"
+                    " ORDER BY r.taken_date DESC LIMIT 1",
+                    "iis", instance->id, lost, owner_of(instance, arena));
+}
+
+int source_places_check(struct agent_route route, const struct known_place *place, VolumeSpec *volume,
+                        struct arena *arena, struct error *err)
+{
+    Request request = COVEY__INTERNAL__V1__PLACES_REQUEST__INIT;
+    Places *places = NULL;
+    request.owner = (char *)place->owner;
+    request.volumes = &volume;
+    request.n_volumes = 1;
+    if (!names_volume(place->sources, volume, arena)) {
+        return STATUS_OK;
+    }
+    if (read_places(route, &request, &places, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return !places->exist[0] || lineage_contains(places->lineages[0], place->lineage)
+               ? STATUS_OK
+               : error_set(err, STATUS_DATA_LOSS, "Its disk has gone back to an older state");
 }
 
 /* ---- the source of a move ---- */
@@ -366,16 +469,10 @@ int source_places_check_kept(struct agent_route route, const struct replica *roo
                              struct arena *arena, struct error *err)
 {
     struct kept_source in = {.arena = arena, .id = root->instance, .root = root->volume};
-    Places *places = NULL;
     const int status = daemon_read(the_daemon, DB_LOCAL, read_kept, &in, NULL, err);
-    if (status != STATUS_OK || !in.sources.is_marked || !names_volume(in.sources, copy, arena)) {
+    if (status != STATUS_OK || !in.sources.is_marked) {
         return status;
     }
-    const Request request = build_request(in.instance, &copy, 1, arena);
-    if (read_places(route, &request, &places, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return !places->exist[0] || lineage_contains(places->lineages[0], in.lineage)
-               ? STATUS_OK
-               : error_set(err, STATUS_DATA_LOSS, "Its disk has gone back to a state from before the instance's move");
+    const struct known_place place = {owner_of(in.instance, arena), in.lineage, in.sources};
+    return source_places_check(route, &place, copy, arena, err);
 }
