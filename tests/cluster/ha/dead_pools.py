@@ -288,6 +288,30 @@ def replica_of_lost_data_outlives_its_use() -> None:
 
 
 @test(400, cost="long")
+def deletion_of_lost_data_spares_its_replica() -> None:
+    cluster, leader, home = start({})
+    create_disk_pool(cluster)
+    launch(home, "db", "--storage", "data", "-c", "replica.members=1")
+    launch(home, "app", "--volume", "data/files:/files", "--volume", "default/sound:/sound", "-c", "replica.members=1",
+           note="/files/note")
+    reboot_without_disk(cluster, home)
+    os.mkdir(disk_of(home))
+    leader.covey("storage", "create", "data", "dir", f"source={disk_of(home)}", "--recreate", "--target", home.name)
+    fails(leader, "that its member may have lost", "delete", "--force", "db")
+    assert replicas(leader, "db")
+
+    delete = "storage", "volume", "delete", "data", "files"
+    fails(leader, "still in use", *delete)
+    leader.covey("storage", "volume", "detach", "default", "sound", "app")
+    leader.covey("storage", "volume", "delete", "default", "sound")
+    leader.covey("storage", "volume", "detach", "data", "files", "app")
+    fails(leader, '"covey replica update app"', *delete)
+    leader.covey("replica", "update", "app")
+    leader.covey(*delete)
+    assert leader.covey("storage", "volume", "file", "pull", "data", "files-lost2/note", "-").stdout == "sent\n"
+
+
+@test(400, cost="long")
 def damaged_instance_is_promoted_on_an_online_member() -> None:
     """The leader dies between the stop and the switch."""
     cluster, leader, home = start({"cluster.healing_threshold": "600"})

@@ -4,17 +4,17 @@ import shutil
 import subprocess
 
 from harness import main, needs_covey, test, wait_until
-from lost_hosts import NO_HEALING, lose
+from lost_hosts import NO_HEALING, bring_back, lose
 from moving import create_pool
 from replicated import SECONDS, create, fails, locations, problems, replicas, settle, start_cluster, wait_for_updates
 
 
-def start():
+def start(driver="xfs"):
     """Pool `fast` has the root of `db`, the volume of `web`, and nothing of `calm`."""
     needs_covey("LXD has no replicas")
     cluster = start_cluster(NO_HEALING)
     first, _, home = cluster
-    create_pool(cluster, "fast", "xfs")
+    create_pool(cluster, "fast", driver)
     create(home, "db", "--storage", "fast")
     create(home, "web", "-c", "volumes.follow=true", count=1)
     create(home, "calm", count=1)
@@ -64,8 +64,9 @@ def older_disk_does_not_overwrite_newer_replicas():
     first.covey("config", "set", "unsent", "replica.members=1")
     write(first, "new", *names)
     assert sorted(locations(first)) == sorted(names)
-    for name in "db", "unsent", "unprotected":
-        first.covey("config", "set", name, "replica.schedule=@never")
+    first.covey("config", "set", "moved", "replica.schedule=@never")
+    first.admin("sql", "global",  # an instance that has failed gets no automatic update
+                "UPDATE instances SET power_error = 'It has failed' WHERE name IN ('db', 'unsent', 'unprotected')")
     copy_while_off(first, home, saved, disk)
 
     wait_until(lambda: {"moved-lost2", "web-lost2"} <= set(locations(first)), SECONDS, "updates before their schedule")
@@ -78,6 +79,7 @@ def older_disk_does_not_overwrite_newer_replicas():
     assert (plan.stdout + plan.stderr).count("stays as a -lost copy") == 2, plan
     for name in "db", "unsent":
         fails(first, "have gone back to an older state", "move", name, "--target", first.name)
+        fails(first, "that its member may have lost", "delete", name)
     for text in "later", "last":
         write(first, text, *(name for name in names if name != "unprotected"))
     copies = "db-lost2", "db-lost3", "moved-lost2", "unsent-lost2"
@@ -90,6 +92,89 @@ def older_disk_does_not_overwrite_newer_replicas():
     assert any('instance "db" lacks' in one for one in problems(first, "lost-copy"))
     assert len(replicas(first, "db")) == 2
     first.covey("replica", "verify", "db")
+
+
+@test(400, cost="long")
+def older_disk_without_a_snapshot_gets_new_replicas():
+    first, home = start()
+    disk, saved = f"{home.dir}/disks/fast.img", f"{home.dir}/older.img"
+
+    def take_snapshots(name):
+        first.covey("snapshot", "create", "db", name)
+        first.covey("storage", "volume", "snapshot", "fast", "data", name)
+
+    def snapshots(url):
+        return [one.split("?")[0].rsplit("/", 1)[1] for one in first.rest.get(f"/1.0/{url}/snapshots")]
+
+    take_snapshots("early")
+    write(first, "old", "db", "web")
+    copy_while_off(first, home, disk, saved)
+    take_snapshots("late")
+    write(first, "new", "db", "web")
+    copy_while_off(first, home, saved, disk)
+    wait_until(lambda: {"db-lost2", "web-lost2"} <= set(locations(first)), SECONDS, "the -lost copies")
+    settle(first)
+    assert [one["usable"] for name in ("db", "web") for one in replicas(first, name).values()] == [True] * 3
+    for url in "instances/db", "storage-pools/fast/volumes/custom/data":
+        assert (snapshots(url), snapshots(f"{url}-lost2")) == (["early"], ["early", "late"]), url
+    first.covey("snapshot", "restore", "db-lost2", "late")
+    assert first.covey("file", "pull", "db-lost2/note", "-").stdout == "old"
+
+
+@test(400, cost="long")
+def lost_copies_on_an_older_disk_are_not_offered():
+    """`db-lost` was the root of an instance, and `other-lost2` a replica."""
+    first, home = start()
+    disk, saved, newest = f"{home.dir}/disks/fast.img", f"{home.dir}/older.img", f"{home.dir}/newest.img"
+    second = next(name for name in first.members() if name not in (first.name, home.name))
+    create(first, "other", "--storage", "fast")
+    write(first, "old", "db", "other")
+    copy_while_off(first, home, disk, saved)
+    write(first, "new", "db", "other")
+    first.covey("start", "db")
+    lose(first, home)
+    first.covey("replica", "promote", "db", "--host-is-off", "--force")
+    first.admin("sql", "global",  # as if the other replica had missed an update
+                "UPDATE instances_replicas SET lineage = '0:0.1' WHERE instance_id = (SELECT id FROM instances WHERE"
+                f" name = 'other') AND node_id = (SELECT id FROM nodes WHERE name = '{second}')")
+    first.covey("replica", "promote", "other", "--target", second, "--force")
+    bring_back(first, home)
+
+    def offers():
+        report = " ".join(first.covey("doctor", "--details", check=False).stdout.split())
+        info = first.covey("info", "other").stdout
+        return [f"they are on {home.name}" in report, "file pull db-lost/PATH" in report,
+                "former replica has data" in report, "file pull other-lost2/PATH" in info,
+                "so db-lost or one of its volumes lacks writes" not in report]
+    wait_until(lambda: all(offers()), SECONDS, "the offers of both copies", every=2)
+    copy_while_off(first, home, disk, newest)
+    assert all(offers()), offers()
+    copy_while_off(first, home, saved, disk)
+    wait_until(lambda: not any(offers()), SECONDS, "the end of the offers", every=2)
+    copy_while_off(first, home, newest, disk)
+    wait_until(lambda: all(offers()), SECONDS, "the offers on the newest disk", every=2)
+
+
+@test(400, cost="long")
+def volume_that_is_rolled_back_alone_keeps_the_newer_replica():
+    first, home = start("btrfs")
+    pool = f"{home.dir}/storage-pools/fast"
+    write(first, "old", "db", "web")
+    volume = os.path.dirname(os.path.realpath(f"{pool}/custom/default_data"))
+    subprocess.run(["btrfs", "-q", "subvolume", "snapshot", volume, f"{pool}/saved"], check=True)
+    first.covey("storage", "volume", "snapshot", "fast", "data", "old")
+    write(first, "new", "db", "web")
+    first.covey("storage", "volume", "restore", "fast", "data", "old")
+    write(first, "restored", "web")
+    assert sorted(locations(first)) == ["calm", "db", "web"], locations(first)
+
+    subprocess.run(["btrfs", "-q", "subvolume", "delete", volume], check=True)
+    os.rename(f"{pool}/saved", volume)
+    fails(first, '"covey replica update web"', "storage", "volume", "move", "fast/data", "default/data")
+    first.covey("replica", "update", "web")
+    assert first.covey("storage", "volume", "file", "pull", "fast", "data-lost2/note", "-").stdout == "restored"
+    write(first, "later", "db", "web")
+    assert sorted(locations(first)) == ["calm", "db", "web", "web-lost2"], locations(first)
 
 
 @test(400, cost="long")
@@ -143,7 +228,7 @@ def unmarked_replicas_are_replaced_only_on_evidence():
     pretend_an_upgrade()
     home.kill()
     home.start()
-    wait_until(lambda: os.path.isdir(default) and sum(not one.endswith(".tmp") for one in os.listdir(default)) == 2,
+    wait_until(lambda: os.path.isdir(default) and sum(one.endswith(".directory") for one in os.listdir(default)) == 2,
                SECONDS, "the marks of both roots")
     pretend_a_boot(first)
     write(first, "marked", "calm")

@@ -68,7 +68,10 @@ def pool_is_recreated_on_a_new_disk():
     for command in ("start", "lost"), ("replica", "update", "lost"):
         assert first.covey(*command, check=False).returncode != 0, command
     assert replicas(first, "lost")[first.name]["taken_at"] == before["lost"][first.name]["taken_at"]
-    first.covey("delete", "lost")
+    fails(first, "that its member may have lost", "delete", "lost")
+    first.covey("config", "set", "lost", "replica.members=0")
+    wait_until(lambda: "lost-lost2" in locations(first), SECONDS, "the -lost copy")
+    first.covey("delete", "lost", "lost-lost2")
     first.covey("storage", "volume", "delete", "data", "spool")
     first.covey("backup", "restore", "offsite", "data/files", "--in-place", "--yes")
     assert first.covey("storage", "volume", "file", "pull", "data", "files/order", "-").stdout == "paid"
