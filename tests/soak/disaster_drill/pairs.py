@@ -159,8 +159,10 @@ class Rounds:
         if lag:
             lag.repair()
             if lag.member == holder:
-                if not faults[1].cuts_power:  # its pool must be mounted
+                if not faults[1].cuts_power:
                     lag.host.wait_ready()
+                    url = f"/1.0/storage-pools/{self.pool}/resources?target={holder}"
+                    world.eventually(f"{holder} does not mount its pool", lambda: world.rest.get(url) and None)
                 pair_faults.strike(world, faults[1:])
         self.faults = faults
         disasters.boot(world, [one.member for one in faults if one.boots])
