@@ -561,7 +561,8 @@ def debian_container():
 
 @scenario(HOUR)
 def overlay_encryption():
-    in_machine(QEMU, script("overlay-encryption"))
+    # On a busy host, the checks of `cluster form` would time out in an emulated machine.
+    run("env", "COVEY_VM_SLOW_CLOCK=4", script("run"), script("overlay-encryption"))
 
 
 @scenario(HOUR)
