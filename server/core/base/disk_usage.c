@@ -45,6 +45,7 @@ enum column {
     COLUMN_REPLICAS,
     COLUMN_STATES,
     COLUMN_SIZE_IN_EFFECT,
+    COLUMN_UNFINISHED,
 };
 
 static_assert(CHANGE_SIZE == 4 && CHANGE_SHRINK == 8);
@@ -60,7 +61,7 @@ static const char roots_query[] =
     " (SELECT " REPLICAS " FROM storage_pools o WHERE o.id = i.storage_pool_id AND " IS_LOCAL("o") "),"
     " (SELECT total(bytes) FROM saved_states WHERE instance_id = i.id),"
     " (SELECT in_effect FROM instances_pending_items JOIN instances_changes USING (instance_id)"
-    " WHERE instance_id = i.id AND part = 4 AND parts & 8)"
+    " WHERE instance_id = i.id AND part = 4 AND parts & 8), i.phase = " SQL_PHASE_CREATING
     " FROM counting JOIN instances i ON i.id = instance"
     " WHERE " OPTION("path") " = '/' AND " OPTION("type") " = 'disk' ORDER BY i.name";
 // clang-format on
@@ -92,7 +93,7 @@ static const char volumes_query[] =
     " (SELECT value FROM storage_volumes_config WHERE storage_volume_id = v.id AND key = 'size'), o.name, " IS_LEFT ", "
     COPIES("storage_volumes_snapshots", "storage_volume_id = v.id") ","
     " (SELECT total(" REPLICAS ") FROM instances i WHERE " IS_LOCAL("o") " AND " EXISTING
-    " AND i.id IN (SELECT instance_id FROM instances_disks WHERE storage_volume_id = v.id)), 0, NULL"
+    " AND i.id IN (SELECT instance_id FROM instances_disks WHERE storage_volume_id = v.id)), 0, NULL, v.term <> 0"
     " FROM storage_volumes v JOIN storage_pools o ON o.id = v.storage_pool_id"
     " WHERE v.project_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " ORDER BY v.name";
 // clang-format on
@@ -117,6 +118,7 @@ static struct counted_disk read_disk(struct sql_stmt *s, bool is_strict, struct 
                                  .pool = arena_strdup(arena, sql_text(s, COLUMN_POOL)),
                                  .size_text = text,
                                  .is_left = sql_int(s, COLUMN_LEFT) != 0,
+                                 .is_unfinished = sql_int(s, COLUMN_UNFINISHED) != 0,
                                  .size = size > in_effect ? size : in_effect,
                                  .snapshots = sql_int(s, COLUMN_SNAPSHOTS),
                                  .unmeasured = sql_int(s, COLUMN_UNMEASURED),
@@ -145,8 +147,15 @@ int disk_usage_load(struct sql *sql, int64_t project, bool is_strict, struct are
         load_disks(sql, project, false, arena, out, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return sql_get_int(sql, &out->images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
-                       project);
+    return disk_usage_of_images(sql, project, &out->images, err);
+}
+
+int disk_usage_of_images(struct sql *sql, int64_t project, int64_t *bytes, struct error *err)
+{
+    return sql_get_int(
+        sql, bytes, err,
+        "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1 OR (cached_for = ?1 AND cached)", "i",
+        project);
 }
 
 bool disk_usage_replicates(struct sql *sql, const char *pool)

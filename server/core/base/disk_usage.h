@@ -38,6 +38,7 @@ struct counted_disk {
     const char *size_text; /* as configured, or NULL */
     bool is_volume;
     bool is_left;       /* see QUOTA_LEFT */
+    bool is_unfinished; /* it is being created */
     int64_t size;       /* in a strict quota, at least the size that is still in effect */
     int64_t snapshots;  /* the bytes of those that are measured */
     int64_t unmeasured; /* the number of the others, each of which counts as `size` */
@@ -54,6 +55,8 @@ struct disk_usage_list {
 int disk_usage_is_strict(struct sql *sql, int64_t project, bool *is_strict, struct error *err);
 int disk_usage_load(struct sql *sql, int64_t project, bool is_strict, struct arena *arena, struct disk_usage_list *out,
                     struct error *err);
+/* The project's own images, and those that are cached for it in the project whose images it shares. */
+int disk_usage_of_images(struct sql *sql, int64_t project, int64_t *bytes, struct error *err);
 /* Returns NULL if the list lacks it. */
 const struct counted_disk *disk_usage_find(const struct disk_usage_list *usage, bool is_volume, int64_t id);
 /* Whether the disks in this pool have replicas if they are asked for. */

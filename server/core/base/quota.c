@@ -710,6 +710,23 @@ struct comparison {
     struct disk_usage_list before, after; /* empty unless the quota is strict */
 };
 
+/* The total without the disks that the write creates. They have their rows already, but a refusal removes them. */
+static struct disk_total total_of_others(const struct comparison *in, const struct limit *limit)
+{
+    struct disk_usage_list others = in->before;
+    others.disks = arena_alloc(limit->arena, (others.count + 1) * sizeof *others.disks);
+    others.count = 0;
+    for (size_t i = 0; i < in->before.count; i++) {
+        const struct counted_disk *disk = &in->before.disks[i];
+        const struct counted_disk *next =
+            disk->is_unfinished ? disk_usage_find(&in->after, disk->is_volume, disk->id) : NULL;
+        if (next == NULL || (next->is_unfinished && disk_usage_of(next, true).sum == disk_usage_of(disk, true).sum)) {
+            others.disks[others.count++] = *disk;
+        }
+    }
+    return disk_usage_total(&others, limit->pool);
+}
+
 /* A failover must not end the schedules, so they do not see the copies that it has left. */
 static int check_growth(struct sql *sql, int64_t project, const struct limit *limit, const void *ud, struct error *err)
 {
@@ -721,7 +738,8 @@ static int check_growth(struct sql *sql, int64_t project, const struct limit *li
     if (!limit->is_strict || goes_on || after.sum <= before.sum || after.sum - ignored <= limit->amount) {
         return STATUS_OK;
     }
-    return refuse_growth(sql, project, limit, &before, after.sum - before.sum, err);
+    const struct disk_total others = total_of_others(in, limit);
+    return refuse_growth(sql, project, limit, &others, after.sum - others.sum, err);
 }
 
 static int begin_comparison(struct sql *sql, struct comparison *in, struct arena *arena, struct error *err)
@@ -807,8 +825,7 @@ int quota_left(struct sql *sql, int64_t project, int64_t *bytes, struct error *e
     int64_t limit = 0, images = 0;
     if (quota_left_for_pool(sql, project, NULL, bytes, err) != STATUS_OK ||
         quota_limit(sql, project, QUOTA_DISK, &limit, err) != STATUS_OK ||
-        sql_get_int(sql, &images, err, "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1", "i",
-                    project) != STATUS_OK) {
+        disk_usage_of_images(sql, project, &images, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (limit == QUOTA_NONE && *bytes != QUOTA_NONE) { /* no pool has counted them */

@@ -1,6 +1,8 @@
 /* See admission.h. */
 #include "admission.h"
 
+#include "proto/core/hint.h"
+#include "server/core/base/disk_usage.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
 #include <string.h>
@@ -99,29 +101,56 @@ int image_check_fits(int64_t size, int64_t bytes_left, struct error *err)
                      (long long)size, (long long)bytes_left);
 }
 
+int image_cached_for(struct sql *sql, const struct image_admission *admission, int64_t *project, struct error *err)
+{
+    int64_t owner = 0;
+    *project = 0;
+    if (project_using(sql, admission->project, "features.images", &owner, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (!str_empty(admission->replaces)) {
+        return sql_get_int(sql, project, err,
+                           "SELECT coalesce(max(cached_for), 0) FROM images"
+                           " WHERE project_id = ?1 AND fingerprint = ?2 AND cached",
+                           "is", owner, admission->replaces);
+    }
+    return admission->is_cached ? sql_get_int(sql, project, err,
+                                              "SELECT coalesce(max(id), 0) FROM projects WHERE name = ?1 AND id <> ?2",
+                                              "si", admission->project, owner)
+                                : STATUS_OK;
+}
+
+static int check_left(struct sql *sql, int64_t project, int64_t size, int64_t freed, struct error *err)
+{
+    int64_t left = 0;
+    if (quota_left(sql, project, &left, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return left == QUOTA_NONE ? STATUS_OK : image_check_fits(size, disk_usage_add(left, freed), err);
+}
+
 static int check_quota(struct sql *sql, const struct image_admission *in, struct error *err)
 {
-    int64_t project = 0;
-    int64_t left = 0;
-    int64_t freed = 0;
+    int64_t project = 0, cached_for = 0, freed = 0;
+    bool is_strict = false;
     if (project_using(sql, in->project, "features.images", &project, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (in->size == 0) {
         return STATUS_OK;
     }
-    if (quota_left(sql, project, &left, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    if (left == QUOTA_NONE) {
-        return STATUS_OK;
-    }
     if (sql_get_int(sql, &freed, err,
                     "SELECT coalesce(sum(size), 0) FROM images WHERE project_id = ?1 AND fingerprint = ?2", "is",
-                    project, in->replaces != NULL ? in->replaces : "") != STATUS_OK) {
+                    project, in->replaces != NULL ? in->replaces : "") != STATUS_OK ||
+        check_left(sql, project, in->size, freed, err) != STATUS_OK ||
+        image_cached_for(sql, in, &cached_for, err) != STATUS_OK ||
+        disk_usage_is_strict(sql, cached_for, &is_strict, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return image_check_fits(in->size, left + freed, err);
+    if (!is_strict || check_left(sql, cached_for, in->size, freed, err) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    return error_hint(err, "a cached image counts for the project whose instance has requested it");
 }
 
 int image_admit(struct sql *sql, const struct image_admission *admission, struct error *err)

@@ -20,6 +20,7 @@ struct image_admission {
     const Google__Protobuf__Timestamp *expires_at;
     int64_t size;         /* bytes that a new image adds to the project; 0 while they are not known */
     const char *replaces; /* fingerprint of an image that is removed afterwards, whose bytes become free */
+    bool is_cached;       /* the new image is downloaded for an instance */
 };
 
 /* What a CreateImage request sets. */
@@ -29,6 +30,10 @@ struct image_admission image_admission_of(const Covey__V1__CreateImageRequest *r
  * profiles of the project, and limits.disk. Projects have no restricted.* keys for images, and images have no
  * protected keys. */
 int image_admit(struct sql *sql, const struct image_admission *admission, struct error *err);
+
+/* Finds the project that shares the images of another, and for which the new image is cached there; 0 if none. A newer
+ * version keeps that of the image that it replaces. */
+int image_cached_for(struct sql *sql, const struct image_admission *admission, int64_t *project, struct error *err);
 
 /* The steps of image_admit() that need no database, for handlers to call before they start a transaction. */
 int image_admit_values(const struct image_admission *in, struct error *err);

@@ -39,7 +39,8 @@ static struct image_admission admission_of(const Covey__Internal__V1__RegisterIm
                                     .profiles = request->profiles != NULL ? request->profiles->values : NULL,
                                     .profile_count = request->profiles != NULL ? request->profiles->n_values : 0,
                                     .size = request->size,
-                                    .replaces = request->replaces};
+                                    .replaces = request->replaces,
+                                    .is_cached = request->cached};
 }
 
 static int insert_parts(struct sql *sql, const Covey__Internal__V1__RegisterImageRequest *request, int64_t project,
@@ -70,7 +71,7 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
 {
     const struct new_record *in = ud;
     const Covey__Internal__V1__RegisterImageRequest *request = in->request;
-    int64_t project = 0, taken = 0;
+    int64_t project = 0, taken = 0, cached_for = 0;
     if (project_using(sql, request->project, "features.images", &project, err) != STATUS_OK ||
         sql_get_int(sql, &taken, err, "SELECT count(*) FROM images WHERE project_id = ?1 AND fingerprint = ?2", "is",
                     project, request->fingerprint) != STATUS_OK) {
@@ -80,16 +81,17 @@ static int record_write(struct sql *sql, void *ud, struct buf *result, struct er
         return error_set(err, STATUS_ALREADY_EXISTS, "Image with same fingerprint already exists");
     }
     const struct image_admission admission = admission_of(request);
-    if (image_admit(sql, &admission, err) != STATUS_OK) {
+    if (image_admit(sql, &admission, err) != STATUS_OK ||
+        image_cached_for(sql, &admission, &cached_for, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (sql_exec(sql, err,
                  "INSERT INTO images (project_id, fingerprint, filename, size, public, auto_update, architecture,"
-                 " creation_date, expiry_date, upload_date, cached, type) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, "
-                 "?10, ?11, ?12)",
-                 "issioosiiioi", project, request->fingerprint, request->filename, request->size, request->public_,
+                 " creation_date, expiry_date, upload_date, cached, type, cached_for)"
+                 " VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10, ?11, ?12, nullif(?13, 0))",
+                 "issioosiiioii", project, request->fingerprint, request->filename, request->size, request->public_,
                  request->auto_update, request->architecture, request->created_at, request->expires_at, in->now,
-                 request->cached, (int64_t)instance_type_of(request->type)) != STATUS_OK ||
+                 request->cached, (int64_t)instance_type_of(request->type), cached_for) != STATUS_OK ||
         insert_parts(sql, request, project, sql_last_id(sql), err) != STATUS_OK) {
         return (int)err->code;
     }

@@ -317,7 +317,8 @@ static int admit_download(const struct image_wish *wish, const Covey__Internal__
                                         .properties = (const void *)told->properties,
                                         .property_count = told->n_properties,
                                         .size = told->size,
-                                        .replaces = wish->replaces != NULL ? wish->replaces->fingerprint : NULL};
+                                        .replaces = wish->replaces != NULL ? wish->replaces->fingerprint : NULL,
+                                        .is_cached = wish->cached};
     if (image_admit_values(&admission, err) != STATUS_OK) {
         return (int)err->code;
     }

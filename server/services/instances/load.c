@@ -1,6 +1,7 @@
 /* One instance from the database (scan.c reads the rows), what its agent needs of it, and its single settings.
  * Thread: any, inside a transaction. */
 #include "instance.h"
+#include "server/core/base/disk_usage.h"
 #include "server/core/base/quota.h"
 #include "server/services/instances/read/pending_items.h"
 #include "server/services/instances/read/ovn_nics.h"
@@ -121,11 +122,12 @@ int instance_agent_spec(struct sql *sql, const struct instance *instance, struct
     if (restrictions_load(sql, instance->project_id, &restrictions, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (quota_of_pool(sql, instance->project_id, instance->pool_id, &spec->quota, err) != STATUS_OK) {
+    int64_t image_bytes = 0;
+    if (quota_of_pool(sql, instance->project_id, instance->pool_id, &spec->quota, err) != STATUS_OK ||
+        (spec->quota > 0 && disk_usage_of_images(sql, instance->project_id, &image_bytes, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    spec->unpacks_alone =
-        spec->quota > 0 && project_of_feature(sql, instance->project_id, "features.images") == instance->project_id;
+    spec->unpacks_alone = image_bytes > 0;
     spec->disk_paths = restrictions.on ? arena_strdup(arena, restriction_value(&restrictions, "restricted.devices.disk.paths")) : spec->disk_paths;
     spec->isolated = restriction_isolates(&restrictions);
     if (networks_named_addresses(sql, &instance->expanded.devices, spec->isolated, arena, &spec->named_addresses,

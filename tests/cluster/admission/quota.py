@@ -1,13 +1,16 @@
 """In a project with tenants, the disk quota bounds snapshots, replicas, backups and arriving data."""
 import concurrent.futures
+import io
 import os
 import pathlib
 import re
+import tarfile
 
 import harness
 from background import speed_up
 from clock import Clock
 from harness import PASSWORD, Cluster, Member, busybox_image, main, needs_covey, test, wait_until
+from image_server import ImageServer, split
 
 MIB = 1 << 20
 TEAM = "--project team"
@@ -163,10 +166,11 @@ def check_arrivals(member: Member, other: Member) -> None:
     small = "-d root,size=20MiB"
     fails(member, f"import {directory}/big.tar {small} {TEAM}", "hold 25 MiB", "its size of 20 MiB")
     fails(member, f"copy big other:big {small} --target-project team", "its size of 20 MiB")
-    fails(member, f"import {directory}/many.tar {TEAM}", "needs 36 MiB")
-    fails(member, "copy many many --target-project team", "needs 36 MiB")
-    fails(member, "copy many other:many --target-project team", "needs 36 MiB")
+    fails(member, f"import {directory}/many.tar {TEAM}", "needs 56 MiB, and 50 MiB is left")
+    fails(member, "copy many many --target-project team", "needs 56 MiB, and 50 MiB is left")
+    fails(member, "copy many other:many --target-project team", "needs 56 MiB, and 50 MiB is left")
     fails(member, "storage volume copy fast/v fast/v --target-project team", "needs 64 MiB")
+    fails(member, "storage volume copy fast/v other:fast/v --target-project team", "needs 64 MiB, and 50 MiB is left")
     fails(member, f"storage volume import fast {random_file(60, 'iso')} cd {TEAM}", "The upload exceeds")
     assert used(member, "disk.fast") == used(other, "disk.fast") == 0
     run(member, "copy many many --instance-only --target-project team")
@@ -208,6 +212,74 @@ def quota_of_arrivals():
     check_arrivals(member, other)
     check_subvolumes(member)
     check_images(member)
+
+
+@test(240, cost="costly")
+def quota_of_data_in_flight():
+    """Subvolumes and streams end at the kernel's limit, and not only when they have arrived and are measured."""
+    cluster, member = start("limits.disk=20MiB")
+    other = cluster.add().bootstrap()
+    create_project(other, "limits.disk=20MiB")
+    directory = harness.CURRENT.dir
+    run(member, f"remote add other {other.core_address} --accept-certificate --password {PASSWORD}",
+        "init busybox n -s fast -d root,size=20MiB")
+    root, = {path.resolve() for path in pathlib.Path(member.dir, "storage-pools/fast").glob("containers/*/rootfs")}
+    member.run(["btrfs", "subvolume", "create", f"{root}/inner"])
+    run(member, f"export n {directory}/small.tar --optimized-storage --compression none")
+    run(other, f"import {directory}/small.tar {TEAM}", f"delete n {TEAM}")
+
+    # The stream of a second subvolume follows that of the first in one file.
+    with tarfile.open(f"{directory}/small.tar") as old, tarfile.open(f"{directory}/twice.tar", "w") as new:
+        for entry in old:
+            data = file.read() if (file := old.extractfile(entry)) else b""
+            if entry.name.endswith("inner.bin"):
+                data += old.extractfile("backup/container.bin").read()
+            entry.size = len(data)
+            new.addfile(entry, io.BytesIO(data))
+    fails(other, f"import {directory}/twice.tar {TEAM}", "not received completely")
+
+    for name in "abc":  # each alone is within the limit of arriving data
+        member.run(["btrfs", "subvolume", "create", f"{root}/{name}"])
+        member.run(["cp", str(random_file(50)), f"{root}/{name}/f"])
+    fails(member, "copy n other:n --target-project team", "Disk quota exceeded")
+    for name in "abc":  # an upload must fit into the quota, so this file must be small
+        member.run(["dd", "if=/dev/zero", f"of={root}/{name}/f", "bs=1M", "count=50"])
+    run(member, f"export n {directory}/n.tar --optimized-storage")
+    fails(other, f"import {directory}/n.tar {TEAM}", "Disk quota exceeded")
+    assert used(other) == 0
+
+
+@test(120)
+def quota_of_cached_images():
+    """The project shares the images of `default`."""
+    _, member = start("limits.disk=25MiB")
+    server = ImageServer(member.host, harness.CURRENT.dir)
+    meta, root = split(busybox_image())
+    source = {"type": "image", "protocol": "simplestreams", "server": server.url, "mode": "pull",
+              "certificate": pathlib.Path(server.certificate).read_text(encoding="ascii")}
+
+    def offer(alias: str, version: int, mebibytes: int) -> str:
+        return "/1.0/images/" + str(server.offer(alias, f"2024010{version}_0000", meta, root + bytes(mebibytes * MIB)))
+
+    def create(alias: str) -> None:
+        member.rest.post("/1.0/instances?project=team", {"name": alias, "source": source | {"alias": alias}})
+
+    offer("huge", 1, 26)
+    harness.refused(400, "limits.disk", create, "huge")
+    assert not any(path.endswith("root.tar.xz") for path in server.seen)
+    first = offer("small", 1, 1)
+    create("small")
+    assert used(member, "disk-images") * MIB == member.rest.get(first)["size"]
+    assert not os.listdir(f"{member.dir}/storage-pools/fast/images")
+
+    # Updates count too, until an administrator keeps the image.
+    offer("small", 2, 6)
+    harness.refused(400, "limits.disk", member.rest.post, f"{first}/refresh")
+    third = offer("small", 3, 2)
+    member.rest.post(f"{first}/refresh")
+    assert used(member, "disk-images") * MIB == member.rest.get(third)["size"]
+    member.rest.post("/1.0/images", {"source": source | {"alias": "small"}})
+    assert used(member, "disk-images") == 0
 
 
 main()
