@@ -14,8 +14,9 @@
 #include <unistd.h>
 
 struct link_index {
-    pthread_mutex_t lock; /* protects `scopes` and the links themselves */
+    pthread_mutex_t lock; /* protects `scopes`, `scanned` and the links themselves */
     json_t *scopes;       /* directory -> volume id -> path of its link */
+    json_t *scanned;      /* directory -> "DEVICE:INODE" at its scan, which a disk that appears later changes */
 };
 
 struct link_index *link_index_create(void)
@@ -23,6 +24,7 @@ struct link_index *link_index_create(void)
     struct link_index *index = xcalloc(1, sizeof *index);
     pthread_mutex_init(&index->lock, NULL);
     index->scopes = json_object();
+    index->scanned = json_object();
     return index;
 }
 
@@ -30,6 +32,7 @@ void link_index_destroy(struct link_index *index)
 {
     if (index != NULL) {
         json_decref(index->scopes);
+        json_decref(index->scanned);
         pthread_mutex_destroy(&index->lock);
         free(index);
     }
@@ -108,12 +111,16 @@ static json_t *scan_scope(const struct link_scope *scope)
 static json_t *lock_scope(struct link_index *index, const struct link_scope *scope)
 {
     pthread_mutex_lock(&index->lock);
-    json_t *links = json_object_get(index->scopes, scope->directory);
-    if (links == NULL) {
-        links = scan_scope(scope);
-        json_object_set_new_nocheck(index->scopes, scope->directory, links);
+    struct stat st;
+    json_t *identity = stat(scope->directory, &st) == 0
+                           ? json_sprintf("%ju:%ju", (uintmax_t)st.st_dev, (uintmax_t)st.st_ino)
+                           : json_null();
+    if (!json_equal(json_object_get(index->scanned, scope->directory), identity)) {
+        json_object_set_new_nocheck(index->scopes, scope->directory, scan_scope(scope));
+        json_object_set_nocheck(index->scanned, scope->directory, identity);
     }
-    return links;
+    json_decref(identity);
+    return json_object_get(index->scopes, scope->directory);
 }
 
 /* Removes the link of a volume, unless its name has gone to another volume. */
@@ -175,6 +182,7 @@ void link_index_prune(struct link_index *index, const struct link_scope *scope)
     pthread_mutex_lock(&index->lock);
     json_decref(scan_scope(scope));
     json_object_del(index->scopes, scope->directory); /* the directory may be about to be deleted with its pool */
+    json_object_del(index->scanned, scope->directory);
     pthread_mutex_unlock(&index->lock);
 }
 

@@ -1,4 +1,5 @@
 /* The links that name volumes do not outlive them, whatever the order of the requests. */
+#include "server/agent/storage/link_index.h"
 #include "server/agent/storage/links.h"
 #include "world.h"
 
@@ -64,9 +65,28 @@ static void deleted_volume_gets_no_link(void **state)
     assert_false(exists("storage-pools/default/custom/default_data"));
 }
 
+static void link_on_a_late_disk_is_dropped(void **state)
+{
+    struct link_index *index = link_index_create();
+    const struct link_scope scope = {arena_printf(&w.arena, "%s/late", w.dir), false};
+    const char *volume = arena_printf(&w.arena, "%s/db-id", scope.directory);
+    link_index_drop(index, &scope, "db-id"); /* while the disk is absent */
+
+    assert_int_equal(mkdir(scope.directory, 0700), 0);
+    assert_int_equal(mkdir(volume, 0700), 0);
+    assert_int_equal(symlink("db-id", arena_printf(&w.arena, "%s/db", scope.directory)), 0);
+    link_index_drop(index, &scope, "db-id");
+    assert_true(exists("late/db"));
+    assert_int_equal(rmdir(volume), 0);
+    link_index_drop(index, &scope, "db-id");
+    assert_false(exists("late/db"));
+    link_index_destroy(index);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(deleted_root_gets_no_link),
-                                       cmocka_unit_test(deleted_volume_gets_no_link)};
+                                       cmocka_unit_test(deleted_volume_gets_no_link),
+                                       cmocka_unit_test(link_on_a_late_disk_is_dropped)};
     return cmocka_run_group_tests(tests, world_setup, world_teardown);
 }
