@@ -30,6 +30,7 @@ int error_vset(struct error *err, enum status code, const char *fmt, va_list arg
     memcpy(err->text, text, strlen(text) + 1);
     replace_invalid_utf8(err->text);
     err->field[0] = '\0';
+    err->refusal_size = 0;
     return code;
 }
 

@@ -97,6 +97,7 @@ enum error_cause {
 enum {
     ERROR_TEXT_MAX = 1024, /* bytes with the NUL; longer texts are cut */
     ERROR_FIELD_MAX = 128, /* bytes with the NUL; of a longer path, only the first name is kept */
+    ERROR_REFUSAL_MAX = 640,
 };
 
 struct error {
@@ -107,9 +108,11 @@ struct error {
     uint32_t retry_ms; /* advice, 0 = none */
     enum error_cause cause;
     char field[ERROR_FIELD_MAX]; /* the path of the request's bad field, such as "config.limits.cpu"; "" = unknown */
+    uint16_t refusal_size;
+    uint8_t refusal[ERROR_REFUSAL_MAX]; /* the culprit and the remedies, packed; see proto/rpc/refusal.h */
 };
 
-#define ERROR_INIT {STATUS_OK, "", false, 0, 0, CAUSE_NONE, ""}
+#define ERROR_INIT {.code = STATUS_OK}
 
 /* For an error that nobody reads: an object of the enclosing block. */
 #define ERROR_IGNORED (&(struct error)ERROR_INIT)
