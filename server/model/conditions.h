@@ -5,6 +5,9 @@
 
 #include "proto/core/core.h"
 
+struct Covey__V1__Advice; /* advice.h */
+struct advised_action;
+
 /* Stored in the database, so the numbers never change. */
 enum warning_kind {
     WARNING_OFFLINE_MEMBER = 1,
@@ -116,6 +119,8 @@ struct condition_kind {
      * any --project option, {member} is the affected member, {target} the option that selects it, {reboot} the advice
      * to reboot it, and {uuid} the warning. */
     const char *fix;
+    const char *last_resort;
+    const struct advised_action *actions;
     const char *next; /* what covey does about it automatically, or NULL */
     enum warning_severity severity;
     bool names_object; /* the cause names the object, so the doctor need not */
@@ -157,6 +162,7 @@ struct condition {
     uint64_t member;   /* with `by_leader`: the affected member, or 0 */
     const char *cause; /* what is wrong and why */
     const char *fix;   /* a sentence with the command that repairs it; none selects the kind's */
+    struct Covey__V1__Advice *advice; /* how to repair it; NULL selects `fix`, or else the kind's */
     /* 0 for the mildest form of the fault. Any other stage has high severity, and each rise causes a new alert. */
     int escalation;
     /* The object that causes it (culprits.h), which is its own object if nothing else can. Without one, the incidents
@@ -175,5 +181,8 @@ const char *condition_describe(enum warning_kind kind, const char *url, const ch
 /* The kind's fix for the object at `url`. */
 const char *condition_default_fix(enum warning_kind kind, const char *url, const char *member, const char *uuid,
                                   struct arena *arena);
+/* The kind's advice for the object at `url`. `member` is the affected one, and `uuid` the warning. */
+struct Covey__V1__Advice *condition_default_advice(enum warning_kind kind, const char *url, const char *member,
+                                                   const char *uuid, struct arena *arena);
 
 #endif

@@ -1,6 +1,9 @@
 /* See conditions.h. The conditions are a sorted array, whose length the number of objects bounds. */
 #include "conditions.h"
 
+#include "proto/core/cleanup.h"
+#include "server/model/advice.h"
+
 #include <stdatomic.h>
 #include <stdcountof.h>
 #include <stdlib.h>
@@ -81,8 +84,13 @@ static struct entry *entry_create(const struct condition *condition)
 }
 
 /* Returns whether anything changed, as does remove_obsolete(). */
-static bool store(const struct condition *condition)
+static bool store(const struct condition *given)
 {
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    struct condition rendered = *given, *condition = &rendered;
+    rendered.fix = given->advice != NULL ? advice_text(given->advice, &arena) : or_empty(given->fix);
+    rendered.advice = NULL;
     const struct condition_kind *kind = condition_kind(condition->kind);
     size_t index = 0;
     covey_assert(kind != NULL);

@@ -30,6 +30,7 @@ struct warning_identity {
     int64_t began_ns; /* of its last occurrence */
     int escalation;
     const char *part, *culprit; /* see struct condition */
+    Covey__V1__Advice *advice;  /* only with `details` */
 };
 
 struct warning_query {

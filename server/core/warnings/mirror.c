@@ -1,6 +1,8 @@
 /* Makes the warnings of one holder equal to the conditions that it has published. Runs on the leader. */
 #include "publish.h"
 
+#include "server/model/advice.h"
+
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -87,7 +89,8 @@ static int compare_condition(struct sql *sql, struct mirror *mirror, const Covey
         mirror->row_count > 0 ? bsearch(&wanted, mirror->rows, mirror->row_count, sizeof wanted, by_key) : NULL;
     int64_t members = 1;
     if (row != NULL) {
-        if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) || !str_eq(row->fix, one->fix) ||
+        if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) ||
+                                !str_eq(row->fix, advice_text(one->advice, &mirror->arena)) ||
                                 row->escalation != one->escalation || !str_eq(row->culprit, one->culprit))) {
             add_change(mirror, row->id, one);
         }
@@ -128,7 +131,7 @@ static int find_changes(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
-static int apply_change(struct sql *sql, enum warning_holder holder, const struct change *change, int64_t now_ns,
+static int apply_change(struct sql *sql, struct mirror *mirror, const struct change *change, int64_t now_ns,
                         struct error *err)
 {
     const Covey__Internal__V1__Condition *one = change->condition;
@@ -141,8 +144,8 @@ static int apply_change(struct sql *sql, enum warning_holder holder, const struc
         return sql_exec(sql, err,
                         "UPDATE warnings SET count = count + (status = ?5), last_seen_date = ?2, last_message = ?3,"
                         " fix = ?4, status = CASE status WHEN ?5 THEN ?6 ELSE status END WHERE id = ?1",
-                        "iissii", change->id, now_ns, one->cause, one->fix, (int64_t)WARNING_RESOLVED,
-                        (int64_t)WARNING_NEW);
+                        "iissii", change->id, now_ns, one->cause, advice_text(one->advice, &mirror->arena),
+                        (int64_t)WARNING_RESOLVED, (int64_t)WARNING_NEW);
     }
     uuid_new(uuid);
     return sql_exec(sql, err,
@@ -150,8 +153,8 @@ static int apply_change(struct sql *sql, enum warning_holder holder, const struc
                     " first_seen_date, last_seen_date, last_message, fix) VALUES (?1, nullif(?2, 0),"
                     " (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?8, ?9, ?9, ?10, ?11)",
                     "sisisssiiss", uuid, (int64_t)one->member, one->project, one->kind,
-                    str_empty(one->entity) ? "" : "url", one->entity, one->part, (int64_t)holder, now_ns, one->cause,
-                    one->fix);
+                    str_empty(one->entity) ? "" : "url", one->entity, one->part, (int64_t)mirror->holder, now_ns,
+                    one->cause, advice_text(one->advice, &mirror->arena));
 }
 
 /* After apply_change(). An acknowledgement does not cover a worse stage. */
@@ -179,7 +182,7 @@ static int write_changes(struct sql *sql, void *ud, struct buf *result, struct e
     }
     for (size_t i = 0; i < mirror->change_count; i++) {
         const struct change *change = &mirror->changes[i];
-        if (apply_change(sql, mirror->holder, change, now_ns, err) != STATUS_OK ||
+        if (apply_change(sql, mirror, change, now_ns, err) != STATUS_OK ||
             (change->condition != NULL && apply_stage(sql, change, err) != STATUS_OK)) {
             return (int)err->code;
         }

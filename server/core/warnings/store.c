@@ -2,6 +2,8 @@
 #include "warnings.h"
 
 #include "list.h"
+#include "proto/core/cleanup.h"
+#include "server/model/advice.h"
 #include "proto/core/url.h"
 #include "server/model/culprits.h"
 #include <inttypes.h>
@@ -67,7 +69,10 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
 {
     struct key key;
     int64_t id = 0;
-    const bool has_fix = warning->fix != NULL, has_culprit = warning->culprit != NULL;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const char *fix = warning->advice != NULL ? advice_text(warning->advice, &arena) : warning->fix;
+    const bool has_fix = fix != NULL, has_culprit = warning->culprit != NULL;
     if (write_row(sql, warning, now_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -75,7 +80,7 @@ int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns
         return STATUS_OK;
     }
     if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK ||
-        (has_fix && sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, warning->fix) != STATUS_OK)) {
+        (has_fix && sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, fix) != STATUS_OK)) {
         return (int)err->code;
     }
     return has_culprit ? sql_exec(sql, err, "UPDATE warnings SET culprit = ?2 WHERE id = ?1", "is", id, warning->culprit) : STATUS_OK;

@@ -17,6 +17,7 @@ struct warning {
     const char *entity_url; /* … a URL below /1.0, NULL = none */
     const char *message; /* replaces the last one */
     const char *fix;     /* replaces the last one; "" selects the kind's. NULL for a kind that never has its own */
+    struct Covey__V1__Advice *advice; /* replaces the last one; NULL selects the kind's */
     const char *culprit; /* likewise; see struct condition */
 };
 
