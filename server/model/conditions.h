@@ -168,6 +168,8 @@ struct condition {
     /* The object that causes it (culprits.h), which is its own object if nothing else can. Without one, the incidents
      * infer the cause from what its object depends on. */
     const char *culprit;
+    /* The other hosts that it involves, separated by spaces. The absence of such a member can explain it. */
+    const char *peers;
 };
 
 /* The object's URL, or "" for CONDITION_HOST. */

@@ -19,6 +19,7 @@ struct warning {
     const char *fix;     /* replaces the last one; "" selects the kind's. NULL for a kind that never has its own */
     struct Covey__V1__Advice *advice; /* replaces the last one; NULL selects the kind's */
     const char *culprit; /* likewise; see struct condition */
+    const char *peers;
 };
 
 /* ---- store.c: within a write ---- */
