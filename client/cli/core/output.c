@@ -33,6 +33,7 @@ static void format_minute(const char *rfc3339, bool local, char out[CLI_SHORT_TI
 
 void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]) { format_minute(rfc3339, people_read_times, out); }
 void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]) { format_minute(rfc3339, true, out); }
+void cli_utc_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]) { format_minute(rfc3339, false, out); }
 
 const char *cli_plain_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE])
 {

@@ -13,10 +13,12 @@ void cli_choose_time_format(const struct cli *cli);
 bool cli_prints_for_people(void);
 /* Formats "Nov 21, 2026 at 2:15pm (UTC)", or "" if the text is not a time. */
 void cli_short_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
-/* Formats "2026/11/21 11:42 UTC", or "" for times before 1971, which mean never. */
+/* Formats "2026/11/21 11:42 CET", in UTC for programs; or "" for times before 1971, which mean never. */
 void cli_minute_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Like cli_minute_time(), in the local time zone. */
 void cli_local_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
+/* Like cli_minute_time(), in UTC. For output that also has the server's sentences, whose times are in UTC. */
+void cli_utc_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Returns the RFC 3339 text itself, or `out` for people. */
 const char *cli_plain_time(const char *rfc3339, char out[CLI_SHORT_TIME_SIZE]);
 /* Formats "5.22GB", in powers of 1000. */

@@ -19,7 +19,7 @@ static void print_backup(const json_t *item)
     const char *project = json_text(backup, "project"), *pool = json_text(backup, "pool");
     const char *name = json_text(backup, "name"), *reason = json_text(item, "reason");
     char created[CLI_SHORT_TIME_SIZE];
-    cli_minute_time(json_text(backup, "created_at"), created);
+    cli_utc_time(json_text(backup, "created_at"), created);
     line_printf("  %s%s%s%s%s%s%s, %s (%s, %s)%s%s\n", json_text(backup, "kind"), *name != '\0' ? " " : "", project,
                 *project != '\0' ? "/" : "", pool, *pool != '\0' ? "/" : "", name, created,
                 json_is_true(json_object_get(backup, "scheduled")) ? "scheduled" : "manual",

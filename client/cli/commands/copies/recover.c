@@ -86,7 +86,7 @@ static bool print_plan(const struct cli *cli, const json_t *plan, bool done)
         const bool is_volume = str_eq(json_text(one, "kind"), "volume");
         const char *action = json_text(one, "action");
         char created[CLI_SHORT_TIME_SIZE];
-        cli_minute_time(json_text(one, "created_at"), created);
+        cli_utc_time(json_text(one, "created_at"), created);
         cli_say(cli, "  %s %s%s%s: ", json_text(one, "kind"), is_volume ? json_text(one, "pool") : "",
                 is_volume ? "/" : "", json_text(one, "name"));
         if (str_eq(action, "keep")) {

@@ -305,12 +305,12 @@ static size_t print_objects(struct restore *run, const char *field, const char *
             missing++;
         } else if (json_object_get(one, "restored_from") != NULL) {
             char earlier[CLI_SHORT_TIME_SIZE];
-            cli_minute_time(json_text(one, "restored_from"), earlier);
-            cli_minute_time(json_text(backup, "created_at"), created);
+            cli_utc_time(json_text(one, "restored_from"), earlier);
+            cli_utc_time(json_text(backup, "created_at"), created);
             cli_say(run->cli, "  %s: keeps the backup of %s from an earlier run, and does not get that of %s\n", label,
                     earlier, created);
         } else {
-            cli_minute_time(json_text(backup, "created_at"), created);
+            cli_utc_time(json_text(backup, "created_at"), created);
             const char *target = backup_target_of(backup, run->target);
             const bool is_elsewhere = !str_eq(target, run->target);
             cli_say(run->cli, "  %s: backup of %s%s%s%s%s%s\n", label, created, is_elsewhere ? " in " : "",
