@@ -17,6 +17,9 @@ void condition_clear(const struct condition *condition);
 void conditions_clear_object(const struct condition *object);
 /* For a check that sees all objects at once: the elements of `list` that have this kind become its only conditions. */
 void conditions_replace(enum warning_kind kind, bool by_leader, const struct condition *list, size_t count);
+/* The same for a check of the leader that needs several readings to confirm a fault. Until its first result that
+ * `is_complete`, the warnings that a former leader has left of this kind stay. The kind must be `periodic`. */
+void conditions_replace_so_far(enum warning_kind kind, const struct condition *list, size_t count, bool is_complete);
 
 /* ---- for the code that publishes conditions ---- */
 
