@@ -3,6 +3,7 @@
 #include "header.h"
 #include "proto/core/url.h"
 #include "proto/core/file_name.h"
+#include "proto/rpc/refusal.h"
 #include "list_json.h"
 #include "proto/rpc/response_warnings.h"
 #include "request.h"
@@ -50,17 +51,32 @@ static void answer_end(struct request *r)
     buf_add(&r->out, "}\n", 2);
 }
 
-void answer_error_text(struct buf *out, int http, const char *text)
+static void write_error(struct buf *out, int http, const char *text, const Covey__V1__Refusal *refusal)
 {
     buf_printf(out, "{\"type\":\"error\",\"status\":\"\",\"status_code\":0,\"operation\":\"\",\"error_code\":%d,\"error\":", http);
     buf_json_string(out, text);
+    if (refusal != NULL) {
+        buf_puts(out, ",\"refusal\":");
+        codec_to_json(&refusal->base, out);
+    }
     buf_puts(out, ",\"metadata\":null}\n");
+}
+
+void answer_error_text(struct buf *out, int http, const char *text)
+{
+    write_error(out, http, text, NULL);
 }
 
 void answer_error(struct request *r, int http, const char *text)
 {
     answer_begin(r, http);
     answer_error_text(&r->out, http, text);
+}
+
+static void answer_refusal(struct request *r, const struct error *err)
+{
+    answer_begin(r, status_http(err->code));
+    write_error(&r->out, r->http, err->text[0] != '\0' ? err->text : status_name(err->code), refusal_of_error(err, &r->arena));
 }
 
 /* A person reads it, in the browser's window. */
@@ -80,7 +96,7 @@ void answer_status(struct request *r, const struct error *err)
     else if (err->cause == CAUSE_TOKEN)
         bearer_refuse(r, err->text);
     else
-        answer_error(r, status_http(err->code), err->text[0] != '\0' ? err->text : status_name(err->code));
+        answer_refusal(r, err);
 }
 
 void answer_empty(struct request *r)

@@ -1,7 +1,7 @@
 # The API definition and the code that all programs share:
 #   covey_proto_gen  C made from all .proto files, with the embedded descriptor set; headers as "covey/v1/profile.pb-c.h"
 #   covey_core       proto/core: errors, logging, arenas, text, files, processes, certificates
-#   covey_contract   proto/rpc/registry.c, codec*.c: descriptors and JSON, without gRPC
+#   covey_contract   proto/rpc/registry.c, codec*.c, refusal.c: descriptors, JSON and remedies, without gRPC
 #   covey_rpc        the rest of proto/rpc: the gRPC runtime; links the others
 file(GLOB_RECURSE COVEY_PROTO_FILES RELATIVE "${CMAKE_CURRENT_SOURCE_DIR}" CONFIGURE_DEPENDS
   covey/*.proto google/*.proto grpc/*.proto)
@@ -47,8 +47,8 @@ endif()
 
 file(GLOB rpc_sources CONFIGURE_DEPENDS rpc/*.c)
 set(contract_sources ${rpc_sources})
-list(FILTER contract_sources INCLUDE REGEX "/rpc/(registry|codec)[^/]*\\.c$")
-list(FILTER rpc_sources EXCLUDE REGEX "/rpc/(registry|codec)[^/]*\\.c$")
+list(FILTER contract_sources INCLUDE REGEX "/rpc/(registry|codec|refusal)[^/]*\\.c$")
+list(FILTER rpc_sources EXCLUDE REGEX "/rpc/(registry|codec|refusal)[^/]*\\.c$")
 add_library(covey_contract STATIC ${contract_sources})
 target_link_libraries(covey_contract PUBLIC covey_core covey_proto_gen PkgConfig::JANSSON m)
 if(rpc_sources)

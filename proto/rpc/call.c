@@ -3,6 +3,7 @@
  * Threads: any; each call has one lock, never held while foreign code runs. A reference is held for every batch in flight, so tags stay valid.
  * gRPC allows one write and one read at a time per call: writes queue here (bounded by RPC_STREAM_QUEUE_BYTES_MAX for rpc_send). */
 #include "call_request.h"
+#include "refusal.h"
 #include "rpc_private.h"
 
 #include "call_observer.h"
@@ -450,6 +451,7 @@ void server__finish_raw(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
         if (status != STATUS_OK && err != NULL) {
             call->finish_error = xmalloc(sizeof(*err));
             *call->finish_error = *err;
+            refusal_narrow(call->finish_error, call->peer_member || call->method == NULL ? NULL : call->method->input, call->caller.restricted);
         }
         if (buffer != NULL && status == STATUS_OK) {
             push_locked(call, buffer, NULL, NULL);

@@ -8,6 +8,7 @@
 #include "covey/internal/v1/bunch.rpc.h"
 #include "defer.h"
 #include "hold.h"
+#include "refusal.h"
 #include "rpc_private.h"
 #include "turns.h"
 #include <grpc/support/alloc.h>
@@ -67,6 +68,7 @@ static void answer_one(struct batched_call *call, struct rpc_channel *channel, c
         err.retry_ms = answer->retry_ms;
         err.cause = (enum error_cause)answer->cause;
         error_field(&err, "%s", answer->field);
+        refusal_set_packed(&err, answer->refusal.data, answer->refusal.len);
     }
     call->kind->answered(call, &answer->response, &err, true);
 }
@@ -478,6 +480,7 @@ void call_batch__answer(struct rpc_call *call, grpc_byte_buffer *buffer, int sta
         answer->err = *err;
         answer->message.text = answer->err.text;
         answer->message.field = answer->err.field;
+        answer->message.refusal = (ProtobufCBinaryData){err->refusal_size, answer->err.refusal};
         answer->message.not_leader = err->not_leader;
         answer->message.leader = err->leader;
         answer->message.retry_ms = err->retry_ms;

@@ -5,13 +5,14 @@
 #include "codec.h"
 #include "google/rpc/error_details.pb-c.h"
 #include "proto/core/time_units.h"
+#include "refusal.h"
 #include <stdcountof.h>
 
 #define ERROR_DOMAIN "covey"
 #define TYPE_PREFIX "type.googleapis.com/"
 
 enum {
-    DETAILS_MAX = 3,
+    DETAILS_MAX = 4,
     MS_PER_S = 1000,
     RETRY_NEVER = 0,
     RETRY_AT_ONCE_MS = 100,
@@ -143,11 +144,14 @@ Google__Rpc__Status *error_details_make(const struct error *err, struct arena *a
     if (retry_ms != RETRY_NEVER) {
         add_retry_info(status, retry_ms, arena);
     }
+    const Covey__V1__Refusal *refusal = refusal_of_error(err, arena);
+    if (refusal != NULL) {
+        add_detail(status, &refusal->base, arena);
+    }
     return status;
 }
 
-static const void *find_detail(const Google__Rpc__Status *status, const ProtobufCMessageDescriptor *type,
-                               struct arena *arena)
+static void *find_detail(const Google__Rpc__Status *status, const ProtobufCMessageDescriptor *type, struct arena *arena)
 {
     const char *url = arena_printf(arena, TYPE_PREFIX "%s", type->name);
     for (size_t i = 0; i < status->n_details; i++) {
@@ -157,6 +161,11 @@ static const void *find_detail(const Google__Rpc__Status *status, const Protobuf
         }
     }
     return NULL;
+}
+
+Covey__V1__Refusal *error_details_refusal(const Google__Rpc__Status *status, struct arena *arena)
+{
+    return find_detail(status, &covey__v1__refusal__descriptor, arena);
 }
 
 static enum error_cause find_cause(const char *reason)
@@ -183,6 +192,10 @@ int error_details_read(const Google__Rpc__Status *status, struct error *err)
     }
     if (retry != NULL && retry->retry_delay != NULL) {
         err->retry_ms = (uint32_t)(retry->retry_delay->seconds * MS_PER_S + retry->retry_delay->nanos / NS_PER_MS);
+    }
+    const Covey__V1__Refusal *refusal = error_details_refusal(status, &arena);
+    if (refusal != NULL) {
+        refusal_restore(err, refusal);
     }
     return code;
 }

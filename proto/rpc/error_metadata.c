@@ -1,6 +1,7 @@
 /* An error in a call's trailing metadata. Our own programs read its facts from the keys covey-*. Clients read a
  * google.rpc.Status, which the member that they called builds from those facts. Any thread; nothing blocks. */
 #include "error_details.h"
+#include "refusal.h"
 #include "rpc_private.h"
 
 #include "../core/cleanup.h"
@@ -9,6 +10,7 @@
 #include <string.h>
 
 #define FIELD_KEY "covey-field-bin" /* binary, because a map's key need not be ASCII */
+#define REFUSAL_KEY "covey-refusal-bin"
 
 enum { UNKNOWN_OUTCOME_RETRY_MS = 1000 };
 
@@ -42,6 +44,9 @@ static void add_facts(const struct error *err, struct md_list *list)
     }
     if (err->field[0] != '\0') {
         add_bytes(list, FIELD_KEY, err->field, strlen(err->field));
+    }
+    if (err->refusal_size > 0) {
+        add_bytes(list, REFUSAL_KEY, err->refusal, err->refusal_size);
     }
     if (err->cause == CAUSE_TOKEN) {
         bearer__challenge_to_md(list);
@@ -111,5 +116,11 @@ void rpc__error_from_md(const grpc_metadata_array *array, struct error *err)
     }
     if (md_get(array, FIELD_KEY, text, sizeof text)) {
         error_field(err, "%s", text);
+    }
+    for (size_t i = 0; i < array->count; i++) {
+        const grpc_metadata *entry = &array->metadata[i];
+        if (grpc_slice_str_cmp(entry->key, REFUSAL_KEY) == 0) {
+            refusal_set_packed(err, GRPC_SLICE_START_PTR(entry->value), GRPC_SLICE_LENGTH(entry->value));
+        }
     }
 }

@@ -1,7 +1,7 @@
 /* See database_clients.h. */
 #include "database_clients.h"
 
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/sql_values.h"
 
 bool member_is_database_client(uint64_t id)
@@ -56,5 +56,5 @@ int database_clients_check_removal(struct sql *sql, uint64_t member, struct erro
         return STATUS_OK;
     }
     error_set(err, STATUS_FAILED_PRECONDITION, "All other members have the role \"database-client\"");
-    return error_hint(err, "first run \"covey cluster role remove MEMBER database-client\" for one of them");
+    return error_hint_shell(err, "first run \"covey cluster role remove MEMBER database-client\" for one of them");
 }

@@ -4,6 +4,7 @@
 
 #include "covey/v1/cluster_group.rpc.h"
 #include "group_config.h"
+#include "proto/rpc/refusal.h"
 #include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
@@ -257,7 +258,8 @@ static int delete_write(struct sql *sql, void *ud, struct buf *result, struct er
     int status = find_group(sql, in->name, &id, err);
     status = status == STATUS_OK ? sql_get_int(sql, &members, err, "SELECT count(*) FROM nodes_cluster_groups WHERE group_id = ?1", "i", id) : status;
     if (status == STATUS_OK && members > 0) {
-        return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Only empty cluster groups can be removed; take its members out first with \"covey cluster group remove\"");
+        error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION, "Only empty cluster groups can be removed; take its members out first");
+        return error_hint_shell(err, " with \"covey cluster group remove\"");
     }
     status = status == STATUS_OK ? stored_names_follow(sql, "cluster_groups", id, NULL, err) : status;
     return status == STATUS_OK ? sql_exec(sql, err, "DELETE FROM cluster_groups WHERE id = ?1", "i", id) : status;

@@ -4,7 +4,7 @@
 
 #include "cluster.h"
 #include "offline.h"
-#include "proto/core/hint.h"
+#include "server/model/refusals.h"
 #include "proto/rpc/codec.h"
 #include "server/core/base/rehearsal.h"
 #include "server/core/base/state.h"
@@ -174,7 +174,8 @@ int member_find(const char *name, uint64_t *member, struct error *err)
 int member_refuse_down(const char *name, const char *address, struct error *err)
 {
     error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "peer node %s is down", address);
-    return error_hint(err, "start the member %s, or, if it is lost for good, switch its host off and run \"covey cluster remove --force --host-is-off %s\"", name, name);
+    error_blame_member(err, name);
+    return error_advise(err, REMEDY(CLUSTER_REMOVE, .member = name, .flags = "force host-is-off"), "start the member %s[, or, if it is lost for good, switch its host off and run {}]", name);
 }
 
 int members_all_up(struct error *err)

@@ -11,6 +11,7 @@
 #include "remove.h"
 #include "database_clients.h"
 #include "removal_report.h"
+#include "server/model/refusals.h"
 #include "proto/core/hint.h"
 #include "proto/core/url.h"
 #include "server/core/base/stored_names.h"
@@ -66,8 +67,8 @@ static int find(struct sql *sql, struct removal *in, struct error *err)
     return status == STATUS_OK && !found ? error_because(err, CAUSE_NO_MEMBER, STATUS_NOT_FOUND, "Cluster member not found") : status;
 }
 
-/* Refuses with `text` and the names that the query gives. */
-static int refuse_rows(struct sql *sql, const char *query, uint64_t id, const char *text, const char *hint, struct error *err)
+/* Refuses with `text` and the names that the query gives. `how` follows the hint only at a command line. */
+static int refuse_rows(struct sql *sql, const char *query, uint64_t id, const char *text, const char *hint, const char *how, struct error *err)
 {
     struct buf names = {0};
     size_t count = 0;
@@ -83,7 +84,7 @@ static int refuse_rows(struct sql *sql, const char *query, uint64_t id, const ch
     }
     if (status == STATUS_OK && count > 0) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%s: %s", text, names.data);
-        status = error_hint(err, "%s", hint);
+        status = error_hint_shell(err, "%s[%s], or delete them", hint, how);
     }
     buf_free(&names);
     return status;
@@ -111,12 +112,12 @@ static int check(struct sql *sql, const struct removal *in, struct error *err)
         return refuse_last(sql, in, err) == STATUS_OK ? data_guard_member(sql, in->id, in->spare_images, err) : (int)err->code;
     }
     int status = refuse_rows(sql, "SELECT name FROM instances WHERE node_id = ?1 ORDER BY name", in->id, "Node still has the following containers",
-        "move them away first with \"covey cluster evacuate\" or \"covey move --target\", or delete them", err);
+        "move them away first", " with \"covey cluster evacuate\" or \"covey move --target\"", err);
     if (status == STATUS_OK && in->spare_images) {
         status = sql_get_int(sql, &images, err, "SELECT count(*) FROM (" ONLY_HOLDER ")", "i", (int64_t)in->id);
     } else if (status == STATUS_OK) {
         status = refuse_rows(sql, ONLY_HOLDER, in->id, "Node still has the following images",
-            "no other member has a copy, so export or delete them first", err);
+            "no other member has a copy, so export them first", "", err);
     }
     if (status == STATUS_OK && images == 0) {
         status = refuse_rows(sql,
@@ -124,7 +125,7 @@ static int check(struct sql *sql, const struct removal *in, struct error *err)
                                " WHERE v.node_id = ?1 AND v.type = 2 AND NOT (p." POOL_REMOTE ") ORDER BY v.name"
                              : "SELECT name FROM storage_volumes WHERE node_id = ?1 AND type = 2 ORDER BY name", in->id,
             "Node still has the following custom volumes",
-            "move them first with \"covey storage volume move --destination-target\", or delete them", err);
+            "move them first", " with \"covey storage volume move --destination-target\"", err);
     }
     return status == STATUS_OK ? refuse_last(sql, in, err) : status;
 }
@@ -171,10 +172,16 @@ static int probe(struct daemon *daemon, const struct removal *in, struct error *
 {
     struct error why = ERROR_INIT;
     if (!member_online(daemon, in->id)) {
-        return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline; use --force if it will not return", in->name);
+        error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE, "Cluster member %s is offline", in->name);
+        error_blame_member(err, in->name);
+        return error_offer(err, OPTION_REMOVE_BY_FORCE, "use {} if it will not return");
     }
     int status = ask(daemon, in->id, PROBE_MS, &why);
-    return status == STATUS_OK ? STATUS_OK : error_set(err, STATUS_UNAVAILABLE, "Cluster member %s cannot be reached (use --force if it will not return): %s", in->name, why.text);
+    if (status == STATUS_OK) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_UNAVAILABLE, "Cluster member %s cannot be reached", in->name);
+    return error_offer(err, OPTION_REMOVE_BY_FORCE, "[ (use {} if it will not return)]: %.700s", why.text);
 }
 
 /* ---- the vote ---- */

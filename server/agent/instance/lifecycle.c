@@ -3,8 +3,8 @@
 #include "instance.h"
 #include "logs.h"
 #include "templates.h"
+#include "proto/rpc/refusal.h"
 #include "proto/core/passing.h"
-#include "proto/core/hint.h"
 #include "covey/version.h"
 #include "server/agent/devices/devices.h"
 #include "server/agent/images/images.h"
@@ -550,7 +550,8 @@ int instances__stop(struct host_job **job, const Covey__Internal__V1__StopInstan
     const bool force = request->force || request->timeout_ms == 0;
     if (status == INSTANCE_FROZEN && !force) {
         error_because(err, CAUSE_NOT_RUNNING, STATUS_FAILED_PRECONDITION, "Instance is frozen");
-        return error_hint(err, "run \"covey resume\" first, or add --force");
+        error_hint_shell(err, "run \"covey resume\" first");
+        return error_offer(err, OPTION_KILL, ", or add {}");
     }
     record_stop(host, one->key, request->final_stop);
     char *key = xstrdup(one->key);

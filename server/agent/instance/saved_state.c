@@ -2,7 +2,7 @@
 #include "saved_state.h"
 
 #include "instance.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/registry/exit_reason.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/runtime/abilities.h"
@@ -59,7 +59,7 @@ int saved_state__discard(struct host *host, const VolumeSpec *spec, struct error
 static int refuse_start(struct error *err)
 {
     error_prefix(err, "Failed to continue from the saved state");
-    return error_hint(err, "a start with --stateless discards the state and boots the machine");
+    return error_offer(err, OPTION_DISCARD_STATE, "a start with {} discards the state and boots the machine");
 }
 
 int saved_state__start(const struct host_job *job, const InstanceSpec *spec, struct arena *arena,

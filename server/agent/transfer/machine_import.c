@@ -2,6 +2,7 @@
  * that open it later. */
 #include "machine_import.h"
 
+#include "proto/rpc/refusal.h"
 #include "received_owners.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/empty_root.h"
@@ -255,7 +256,6 @@ int machine_import__check_raw(const char *folder, struct error *err)
     if (signature == NULL) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "The machine's disk is not raw, but %s; give the file to \"covey import\", which converts it",
-                     signature->what);
+    error_set(err, STATUS_INVALID_ARGUMENT, "The machine's disk is not raw, but %s", signature->what);
+    return error_hint_shell(err, "give the file to \"covey import\", which converts it");
 }

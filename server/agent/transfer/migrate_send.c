@@ -5,7 +5,7 @@
 #include "backup_pause.h"
 #include "custom_transfer.h"
 #include "disk_stream.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/storage/disk.h"
 #include "server/agent/storage/idmaps.h"
 #include "server/agent/storage/inner.h"
@@ -205,8 +205,8 @@ static int take_choice(const struct migration_sender *in, struct arena *arena, s
     Covey__Internal__V1__SendMigrationResponse *out = in->response;
     if (in->request->n_carried > 0 && !answer->chooses_carried) {
         error_set(err, STATUS_FAILED_PRECONDITION, "The destination cannot receive the instance's own volumes with it");
-        return error_hint(err, "stop the instance and copy its volumes first; then add --share-volumes, or detach "
-                               "them and attach the copies afterwards");
+        return error_hint_shell(err, "stop the instance and copy its volumes first; then [add --share-volumes, or "
+                                     "]detach them and attach the copies afterwards");
     }
     out->carried = arena_alloc(arena, (in->request->n_carried + 1) * sizeof *out->carried);
     for (size_t i = 0; i < answer->wanted_carried_count; i++) {

@@ -3,6 +3,7 @@
 
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "quota.h"
 #include "server/model/backups/encryption_keys.h"
 #include "server/model/keys/key_table.h"
@@ -169,7 +170,8 @@ static int refuse_unrelated(struct sql *sql, enum data_owner owner, int64_t id, 
     error_set(err, STATUS_FAILED_PRECONDITION, "%s \"%s\" is not %sa copy of the source, and a refresh would erase it",
               owners[owner].noun, name, is_certain ? "" : "known to be ");
     free(name);
-    return error_hint(err, "copy to another name, or first delete it; covey's option --replace erases it nevertheless");
+    return error_hint_shell(
+        err, "copy to another name, or first delete it[; covey's option --replace erases it nevertheless]");
 }
 
 static int check_origin(struct sql *sql, enum data_owner owner, int64_t id, const struct refresh_source *source,

@@ -4,6 +4,7 @@
  * certificate beside it finds the certificate to it still staged. */
 #include "identity.h"
 
+#include "proto/rpc/refusal.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/named_certificate.h"
 #include "state.h"
@@ -98,7 +99,7 @@ static int load_server(struct daemon *daemon, const struct paths *server, bool c
     if (access(server->key, F_OK) != 0) { /* the other members would refuse a new pair */
         return error_hint(err, "restore %s from a backup, because the cluster knows this member by that key", server->key);
     }
-    return error_hint(err, "restore %s from a backup, or from the output of \"covey config trust show FINGERPRINT\" on another member", server->cert);
+    return error_hint_shell(err, "restore %s from a backup[, or from the output of \"covey config trust show FINGERPRINT\" on another member]", server->cert);
 }
 
 int identity_init(struct daemon *daemon, struct error *err)

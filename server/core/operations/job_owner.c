@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
 #include "proto/rpc/served_call.h"
+#include "server/model/refusals.h"
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -73,8 +74,8 @@ void job_owner_explain(const struct job_owner *blocker, bool is_running, int64_t
     } else if (blocker->operation[0] == '\0') {
         error_hint(err, "a call%s to %s %s for %" PRId64 " s", caller, blocker->description, verb, age_s);
     } else if (blocker->may_cancel) {
-        error_hint(err, "operation %s%s %s for %" PRId64 " s; cancel that with \"covey operation delete %s\"",
-                   blocker->operation, caller, verb, age_s, blocker->operation);
+        error_hint(err, "operation %s%s %s for %" PRId64 " s", blocker->operation, caller, verb, age_s);
+        error_advise(err, REMEDY(OPERATION_DELETE, .name = blocker->operation), "cancel that with {}");
     } else {
         error_hint(err, "operation %s%s %s for %" PRId64 " s, and cannot be cancelled", blocker->operation, caller,
                    verb, age_s);

@@ -63,6 +63,7 @@ void op__render_state_locked(const struct op *op, Covey__V1__Operation *out, str
         out->progress = render_progress(op, arena);
     } else if (op->status != OP_SUCCESS) {
         out->error = render_error(op, arena);
+        out->refusal = error_details_refusal(out->error, arena);
     }
 }
 

@@ -8,6 +8,7 @@
 #include "ends.h"
 #include "job_owner.h"
 #include "proto/rpc/error_details.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/audit/audit.h"
 #include "server/core/events/events.h"
 #include <stdlib.h>
@@ -319,6 +320,7 @@ static void run_one(struct op *op)
     }
     if (!again && final == OP_FAILURE) {
         err.code = (enum status)status;
+        refusal_narrow(&err, NULL, op->requestor.restricted);
         op->error = error_details_make(&err, &op->arena); /* no other thread reads it before the status is final */
     }
     struct end end = {.op = op, .status = final, .err = text, .err_code = status};

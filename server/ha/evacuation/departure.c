@@ -2,7 +2,7 @@
 #include "departure.h"
 
 #include "machines.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
 #include "server/core/base/quota.h"
@@ -212,7 +212,8 @@ int departure_refuse_stop(const Outcome *first, size_t count, struct error *err)
     if (count > 1) {
         error_prefix(err, "%zu running instances would not run again, the first", count);
     }
-    return error_hint(err, "to accept that, add --allow-stop, or set cluster.evacuate=stop for the instance");
+    return error_offer(err, OPTION_ALLOW_STOP,
+                       "to accept that, [add {}, or ]set cluster.evacuate=stop for the instance");
 }
 
 /* ---- moving ---- */

@@ -5,6 +5,7 @@
 #include "unattended.h"
 
 #include "covey/v1/cluster.rpc.h"
+#include "server/model/refusals.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
@@ -27,7 +28,7 @@ static int find_running_member(const char *name, uint64_t *member, struct error 
 {
     const int status = member_find(name, member, err);
     if (status != STATUS_OK && err->cause == CAUSE_MEMBER_OFFLINE) {
-        return error_hint(err, "start it first, or run \"covey doctor\" to see how its instances can run elsewhere");
+        return error_advise(err, REMEDY(DOCTOR), "start it first[, or run {} to see how its instances can run elsewhere]");
     }
     return status;
 }

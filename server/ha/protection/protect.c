@@ -3,6 +3,7 @@
 #include "protection.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
@@ -21,8 +22,15 @@
 
 enum { REPLICAS_DEFAULT = 2, BACKUPS_KEPT_DEFAULT = 7, MS_PER_S = 1000 };
 
-#define ONLY_BACKUPS "to set up only backups, leave failover out (--no-failover)"
-#define ONLY_FAILOVER "leave backups out (--no-backups)"
+static int offer_only_backups(struct error *err)
+{
+    return error_offer(err, OPTION_NO_FAILOVER, "to set up only backups, leave failover out[ ({})]");
+}
+
+static int offer_only_failover(struct error *err)
+{
+    return error_offer(err, OPTION_NO_BACKUPS, ", or leave backups out[ ({})]");
+}
 
 static const char *value_of(const struct protection_step *step, const char *key)
 {
@@ -88,7 +96,7 @@ static int choose_count(struct sql *sql, struct protection_plan *plan, struct pr
     }
     if (count == 0 || count < requested) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%.*s", (int)strlen(refusal) - 1, refusal); /* without its period */
-        return count == 0 ? error_hint(err, ONLY_BACKUPS) : STATUS_FAILED_PRECONDITION;
+        return count == 0 ? offer_only_backups(err) : STATUS_FAILED_PRECONDITION;
     }
     if (requested > 0 || present == 0) {
         set_number(plan, step, REPLICA_MEMBERS, (int64_t)count);
@@ -124,7 +132,7 @@ static int choose_replicas(struct sql *sql, struct protection_plan *plan, struct
             err, STATUS_FAILED_PRECONDITION,
             "A loss of less than a minute needs btrfs, ZFS or XFS, because each update in pool %s reads all files",
             pools.copying);
-        return error_hint(err, "move it and its volumes to such a pool, or accept a longer loss (--max-loss)");
+        return error_hint_shell(err, "move it and its volumes to such a pool, or accept a longer loss[ (--max-loss)]");
     }
     return STATUS_OK;
 }
@@ -137,7 +145,7 @@ static int describe_failover(struct sql *sql, struct protection_plan *plan, stru
     struct pool_abilities pools;
     if (next->shared && next->obstacle != NULL) {
         error_set(err, STATUS_FAILED_PRECONDITION, "It cannot fail over, because %s", next->obstacle);
-        return error_hint(err, ONLY_BACKUPS);
+        return offer_only_backups(err);
     }
     if (next->shared) {
         ADD_TEXT(step->shown, effects, arena, "It is on shared storage, so it needs no replicas.");
@@ -173,12 +181,14 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
     }
     if (str_empty(target) && !rpc_views_server(plan->caller)) {
         error_invalid(err, "backup_target", "backup_target: must be named");
-        return error_hint(err, "ask an administrator for the name (--backup-target), or " ONLY_FAILOVER);
+        error_hint_shell(err, "ask an administrator for the name[ (--backup-target)]");
+        return offer_only_failover(err);
     }
     const size_t count = str_empty(target) ? bucket_target_names(plan->arena, &names) : 0;
     if (str_empty(target) && count == 0) {
         error_set(err, STATUS_FAILED_PRECONDITION, "There is no backup target");
-        return error_hint(err, "add one with \"covey backup target add\", or " ONLY_FAILOVER);
+        error_hint_shell(err, "add one[ with \"covey backup target add\"]");
+        return offer_only_failover(err);
     }
     if (count > 1) {
         error_invalid(err, "backup_target", "backup_target: must be named");
@@ -194,9 +204,11 @@ static int choose_backups(struct sql *sql, struct protection_plan *plan, struct 
 {
     const Covey__V1__ProtectInstancesRequest *request = plan->request;
     if (backup_check_project(sql, step->next.project, err) != STATUS_OK) {
-        return err->code == STATUS_PERMISSION_DENIED
-                   ? error_hint(err, "an administrator can set restricted.backups=allow, or " ONLY_FAILOVER)
-                   : (int)err->code;
+        if (err->code != STATUS_PERMISSION_DENIED) {
+            return (int)err->code;
+        }
+        error_hint(err, "an administrator can set restricted.backups=allow");
+        return offer_only_failover(err);
     }
     if (choose_target(plan, step, err) != STATUS_OK) {
         return (int)err->code;

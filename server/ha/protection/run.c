@@ -11,6 +11,7 @@
 #include "server/ha/replicas/queue.h"
 #include "server/ha/replicas/repair.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/refusals.h"
 #include "server/services/backups/ages.h"
 #include "server/services/transfer/transfer.h"
 
@@ -363,11 +364,11 @@ static int run_task(struct task *task, const Covey__V1__ProtectionPlan *plan, st
         return (int)err->code;
     }
     if (!member_online(the_daemon, task->now.instance->member)) {
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "Its member %s is offline, so no copy is made before that returns; run \"covey protect\" again "
-            "then, or the first copies wait for their schedules",
-            task->now.instance->member_name);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Its member %s is offline, so no copy is made before that returns; protect it again then, or the "
+                  "first copies wait for their schedules",
+                  task->now.instance->member_name);
+        return error_blame_member(err, task->now.instance->member_name);
     }
     struct error second = ERROR_INIT;
     const int status = plan->failover ? await_replicas(task, err) : STATUS_OK;

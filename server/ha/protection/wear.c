@@ -13,7 +13,7 @@ enum {
 };
 #define NOTABLE_BYTES_PER_DAY (INT64_C(1) << 30)
 #define HEAVY_BYTES_PER_DAY (INT64_C(20) << 30)
-#define ADVICE "A dir pool on XFS (--xfs), or a longer interval (--replica-schedule or --max-loss), writes less."
+#define ADVICE "A dir pool on XFS, or a longer interval between updates, writes less."
 
 enum update_cost protection__update_cost(const Covey__Internal__V1__PoolSpec *pool, bool has_snapshots)
 {
@@ -60,7 +60,7 @@ static void describe_frequent(Covey__V1__ProtectionStep *shown, struct replica_w
     const int64_t bytes = (is_xfs ? CHANGE_BYTES : COMMIT_BYTES) * (int64_t)wear.hosts;
     ADD_TEXT(shown, effects, arena,
              "However small a change is, each update in pool %s writes %s %s on its %zu hosts together: about %s a day "
-             "if it keeps changing. A longer loss (--max-loss) writes less.",
+             "if it keeps changing. A longer loss writes less.",
              wear.pool, is_xfs ? "about" : "an estimated", pool_fill_size_text(bytes, arena), wear.hosts,
              pool_fill_size_text(bytes * wear.updates_per_day, arena));
 }

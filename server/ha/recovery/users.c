@@ -4,6 +4,7 @@
 #include "server/cluster/members.h"
 #include "server/core/warnings/warnings.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/volumes/content_change.h"
 #include "server/services/volumes/volumes.h"
@@ -71,10 +72,11 @@ static int check_stopped(const struct instance *instance, const struct found *vo
     if (!power_find_report(on_host, instance->project, instance->name).alive) {
         return STATUS_OK;
     }
-    return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
-                         "Storage volume \"%s\" cannot get its newer data while the instance \"%s\" runs with it. Run "
-                         "\"covey stop %s%s\", repeat the recovery, and start the instance",
-                         volume->name, instance->name, instance->name, project_option(instance->project, arena));
+    error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                  "Storage volume \"%s\" cannot get its newer data while the instance \"%s\" runs with it",
+                  volume->name, instance->name);
+    return error_advise(err, REMEDY(STOP, .project = instance->project, .instance = instance->name),
+                        ". Run {}, repeat the recovery, and start the instance");
 }
 
 int users_check_stopped(const struct found_list *list, struct error *err)

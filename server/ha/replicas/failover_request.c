@@ -9,6 +9,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/phase.h"
 #include "server/core/scheduler/self_request.h"
+#include "server/model/refusals.h"
 #include "server/model/sql_values.h"
 #include "server/services/pools/rules.h"
 #include "server/services/volumes/content_change.h"
@@ -299,11 +300,11 @@ int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct e
         return status;
     }
     if (left.shared > 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The member's instances and volumes in remote storage pools cannot be taken over yet: %s. "
-                         "If Ceph does not serve, repair it first; a host can join for that. For the Ceph that covey "
-                         "has set up, \"covey ceph status\" names the steps",
-                         why.text);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "The member's instances and volumes in remote storage pools cannot be taken over yet: %s. If Ceph "
+                  "does not serve, repair it first; a host can join for that",
+                  why.text);
+        return error_advise(err, REMEDY(CEPH_STATUS), ". For the Ceph that covey has set up, {} names the steps");
     }
     return check_replicas_unneeded(member, &why, err);
 }

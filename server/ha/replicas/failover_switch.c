@@ -4,6 +4,7 @@
 
 #include "lost_copy.h"
 #include "lost_replicas.h"
+#include "proto/rpc/refusal.h"
 #include "replica_exchange.h"
 #include "server/core/warnings/warnings.h"
 #include "server/services/instances/admission/nics.h"
@@ -218,10 +219,9 @@ static int check_removal(struct sql *sql, const struct switchover *work, struct 
         return (int)err->code;
     }
     if (risk.needs_promotion) {
-        return error_set(
-            err, STATUS_FAILED_PRECONDITION,
-            "The volumes of instance \"%s\" may still be in use, so it needs a promotion with --host-is-off",
-            work->now->name);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "The volumes of instance \"%s\" may still be in use, so it needs a promotion", work->now->name);
+        return error_hint_shell(err, " with --host-is-off");
     }
     return STATUS_OK;
 }

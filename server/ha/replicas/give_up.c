@@ -4,12 +4,12 @@
 #include "failover.h"
 #include "lost_copy.h"
 #include "lost_replicas.h"
-#include "proto/core/hint.h"
 #include "proto/core/time_units.h"
 #include "server/cluster/members.h"
 #include "server/core/base/data_guard.h"
 #include "server/core/base/quota.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/change/delete_rows.h"
 #include "server/services/instances/machines/saved_state.h"
 #include "server/services/networks/addresses/targets.h"
@@ -83,9 +83,8 @@ static int check_instance(struct sql *sql, struct lost_objects *lost, const stru
     }
     if (spec->pool != NULL && pool_driver_remote(spec->pool->driver)) {
         error_set(err, STATUS_FAILED_PRECONDITION, "The instance is on shared storage, so its data is not lost");
-        return error_hint(err,
-                          "move it to another member, as \"covey cluster remove --force --host-is-off %s\" does too",
-                          lost->member_name);
+        return error_advise(err, REMEDY(CLUSTER_REMOVE, .member = lost->member_name, .flags = "force host-is-off"),
+                            "move it to another member[, as {} does too]");
     }
     for (size_t i = 0; i < spec->n_volumes; i++) {
         lost->uses_shared_pool |= pool_driver_exclusive(spec->volumes[i]->volume->pool->driver);
@@ -113,8 +112,8 @@ static int check_not_replicated(struct sql *sql, const struct lost_objects *lost
     }
     error_set(err, STATUS_FAILED_PRECONDITION, "A replica of instance %s has volume %s/%s", other->name, volume->pool,
               volume->name);
-    return error_hint(err, "first run \"covey replica promote %s%s\", or give that instance up", other->name,
-                      project_option(other->project, lost->arena));
+    return error_advise(err, REMEDY(REPLICA_PROMOTE, .project = other->project, .instance = other->name),
+                        "[first run {}, or ]give that instance up");
 }
 
 /* Loads the volume again. */
@@ -163,10 +162,11 @@ static int check_objects(struct sql *sql, struct lost_objects *lost, const struc
     if (lost->host_is_off || (fenced && sharers.unfenced == NULL)) {
         return STATUS_OK;
     }
-    return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
-                         "Cluster member %s is offline, but may still be using the data, because no lease stops it. "
-                         "Turn that host off, and confirm it with --host-is-off",
-                         lost->member_name);
+    error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_UNAVAILABLE,
+                  "Cluster member %s is offline, but may still be using the data, because no lease stops it",
+                  lost->member_name);
+    error_blame_member(err, lost->member_name);
+    return error_offer(err, OPTION_HOST_IS_OFF, ". Turn that host off, and confirm it with {}");
 }
 
 /* ---- the write ---- */

@@ -3,6 +3,7 @@
  * end of the last lease that this leader has granted is kept only in memory. */
 #include "failover.h"
 
+#include "proto/rpc/refusal.h"
 #include "server/core/base/keys.h"
 #include "server/services/instances/move/live_rows.h"
 #include "server/services/pools/rules.h"
@@ -309,10 +310,10 @@ int lease_await_end(uint64_t member, bool gone, struct error *err)
         return leads_still(err);
     }
     if (longest.ms == 0) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The member may still be running its instances: cluster.healing_threshold was not set while "
-                         "it was online. If it is permanently lost, turn its host off, and remove it with --force "
-                         "--host-is-off");
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "The member may still be running its instances: cluster.healing_threshold was not set while it was "
+                  "online. If it is permanently lost, turn its host off, and remove it");
+        return error_hint_shell(err, " with --force --host-is-off");
     }
     pthread_mutex_lock(&leases.lock);
     struct granted_lease *given = given_to(member);

@@ -4,10 +4,10 @@
 #include "failover.h"
 
 #include "newer_copies.h"
-#include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/pools/rules.h"
 #include "suspension.h"
@@ -70,6 +70,12 @@ static int plan_online_stop(struct promotion_check *in, struct error *err)
     return STATUS_OK;
 }
 
+static int refuse_unless_off(const struct instance *instance, struct error *err)
+{
+    error_blame_member(err, instance->member_name);
+    return error_offer(err, OPTION_HOST_IS_OFF, ". Turn that host off, and confirm it with {}");
+}
+
 static int check_stopped(struct sql *sql, struct promotion_check *in, struct error *err)
 {
     const struct instance *instance = in->instance;
@@ -90,16 +96,16 @@ static int check_stopped(struct sql *sql, struct promotion_check *in, struct err
         return plan_online_stop(in, err);
     }
     if (lease_ms == 0 && !in->request->host_is_off) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The instance may still be running on %s, because cluster.healing_threshold was not set. "
-                         "Turn that host off, and confirm it with --host-is-off",
-                         instance->member_name);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "The instance may still be running on %s, because cluster.healing_threshold was not set",
+                  instance->member_name);
+        return refuse_unless_off(instance, err);
     }
     if (in->sharers.unfenced != NULL && !in->request->host_is_off) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Instance %s may still be running on %s, and writing to a volume that the replica takes "
-                         "over. Turn that host off, and confirm it with --host-is-off",
-                         in->sharers.unfenced, instance->member_name);
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Instance %s may still be running on %s, and writing to a volume that the replica takes over",
+                  in->sharers.unfenced, instance->member_name);
+        return refuse_unless_off(instance, err);
     }
     return STATUS_OK;
 }
@@ -113,18 +119,21 @@ static int refuse_unusable(const struct promotion_check *in, const struct replic
     error_set(err, STATUS_FAILED_PRECONDITION, "The instance cannot start from a replica: %s",
               problems != NULL ? problems : "it has none");
     if (evacuated != NULL) {
-        return error_hint(err, "first run \"covey cluster restore %s\"", evacuated);
+        error_blame_member(err, evacuated);
+        return error_advise(err, REMEDY(CLUSTER_RESTORE, .member = evacuated), "first run {}");
     }
     if (works_as_is) {
-        return error_hint(err, "to use what the replica has, run \"covey replica promote %s%s%s%s --as-is%s\"",
-                          instance->name, project_option(instance->project, in->arena),
-                          str_empty(location) ? "" : " --target ", location,
-                          in->request->host_is_off ? " --host-is-off" : "");
+        return error_advise(err,
+                            REMEDY(REPLICA_PROMOTE, .project = instance->project, .instance = instance->name,
+                                   .member = str_empty(location) ? NULL : location,
+                                   .flags = in->request->host_is_off ? "as-is host-is-off" : "as-is"),
+                            "to use what the replica has, run {}");
     }
     if (members_contain(in->online.ids, in->online.count, instance->member)) {
         return STATUS_FAILED_PRECONDITION;
     }
-    return error_hint(err, "\"covey cluster remove --force --dry-run %s\" names the other ways", instance->member_name);
+    return error_advise(err, REMEDY(CLUSTER_REMOVE, .member = instance->member_name, .flags = "force dry-run"),
+                        "{} names the other ways");
 }
 
 /* Also names the volumes that stay behind. */

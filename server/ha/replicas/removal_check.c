@@ -2,7 +2,7 @@
 #include "removal_check.h"
 
 #include "failover.h"
-#include "proto/core/hint.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/policy/rest_mark.h"
 
 struct unfenced_search {
@@ -89,7 +89,7 @@ int removal_check_lost(uint64_t member, const char *name, bool host_is_off, stru
     const bool answers = failover_member_answers(member, &arena);
     if (answers && host_is_off) {
         error_set(err, STATUS_FAILED_PRECONDITION, "Cluster member %s is online, so its host is not off", name);
-        return error_hint(err, "evacuate it to keep its instances, and remove it without --host-is-off");
+        return error_hint_shell(err, "evacuate it to keep its instances, and remove it[ without --host-is-off]");
     }
     if (answers || host_is_off) {
         return STATUS_OK;
@@ -100,8 +100,9 @@ int removal_check_lost(uint64_t member, const char *name, bool host_is_off, stru
     }
     error_set(err, STATUS_FAILED_PRECONDITION,
               "Instance %s may still be running on %s, because no lease has stopped it", in.name, name);
-    return error_hint(err,
-                      "turn that host off, and confirm it with --host-is-off, or with lxc query -X DELETE "
-                      "\"/1.0/cluster/members/%s?force=1&host_is_off=1\"",
-                      name);
+    error_blame_member(err, name);
+    return error_offer(err, OPTION_HOST_IS_OFF,
+                       "turn that host off, and confirm it with {}, or with lxc query -X DELETE "
+                       "\"/1.0/cluster/members/%s?force=1&host_is_off=1\"",
+                       name);
 }

@@ -3,6 +3,7 @@
 
 #include "server/cluster/members.h"
 #include "server/core/base/cluster_calls.h"
+#include "server/model/refusals.h"
 
 #define CONFIRMATION "reboot-hosts"
 
@@ -56,9 +57,11 @@ static int check_idle(struct sql *sql, void *ud, struct error *err)
                     "iis", (int64_t)KIND_CLUSTER_REBOOT, (int64_t)OP_SUCCESS, (const char *)ud) != STATUS_OK) {
         return (int)err->code;
     }
-    return others == 0 ? STATUS_OK
-                       : error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION,
-                                       "The hosts are already being rebooted; see \"covey operation list\"");
+    if (others == 0) {
+        return STATUS_OK;
+    }
+    error_because(err, CAUSE_IN_PROGRESS, STATUS_FAILED_PRECONDITION, "The hosts are already being rebooted");
+    return error_advise(err, REMEDY(OPERATION_LIST), "see {}");
 }
 
 /* All members must be in contact. Those that reboot or handle the request must also pass host_power_check(). */

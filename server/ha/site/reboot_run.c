@@ -8,6 +8,7 @@
 #include "server/core/operations/interrupt.h"
 #include "server/ha/evacuation/unattended.h"
 #include "server/ha/incidents/reboots.h"
+#include "server/model/refusals.h"
 
 #include <inttypes.h>
 
@@ -255,10 +256,9 @@ static int await_host(struct rolling_reboot *run, struct error *err)
         return op_check_cancelled(run->op, err);
     }
     if (time_mono_ms() >= run->until_ms) {
-        return error_set(err, STATUS_ABORTED,
-                         "%s is not back from its reboot after %" PRId64
-                         " seconds. When it is, run \"covey cluster restore %s\"",
-                         run->name, run->list->timeout_s, run->name);
+        error_set(err, STATUS_ABORTED, "%s is not back from its reboot after %" PRId64 " seconds", run->name,
+                  run->list->timeout_s);
+        return error_advise(err, REMEDY(CLUSTER_RESTORE, .member = run->name), ". When it is, run {}");
     }
     run->awaited = "Rebooting";
     return STATUS_OK;
@@ -343,7 +343,8 @@ static int name_remaining_hosts(struct rolling_reboot *run, struct error *err)
         buf_printf(&names, " %s", run->list->hosts[i]->name);
     }
     if (names.len > 0) {
-        error_set(err, cause.code, "%.700s. To continue, run \"covey cluster reboot%s\"", cause.text, names.data);
+        error_set(err, cause.code, "%.700s", cause.text);
+        error_hint_shell(err, ". To continue, run \"covey cluster reboot%s\"", names.data);
     }
     buf_free(&names);
     return (int)cause.code;

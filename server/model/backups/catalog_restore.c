@@ -3,6 +3,7 @@
 
 #include "catalog_private.h"
 #include "proto/core/json_text.h"
+#include "proto/rpc/refusal.h"
 #include <stdlib.h>
 #include <string.h>
 
@@ -17,9 +18,9 @@ static bool is_server_id(const char *cluster)
 
 static int refuse_several(const char *one, const char *other, struct error *err)
 {
-    return error_set(err, STATUS_INVALID_ARGUMENT,
-                     "The target has backups of several clusters, such as %s and %s: choose one with --cluster", one,
-                     other);
+    error_set(err, STATUS_INVALID_ARGUMENT, "The target has backups of several clusters, such as %s and %s", one,
+              other);
+    return error_hint_shell(err, ": choose one with --cluster");
 }
 
 /* The time in a configuration's key is only its order. It is also early enough if a backup that is follows it. */

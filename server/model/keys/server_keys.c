@@ -9,6 +9,7 @@
 #include "peer_keys.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/address.h"
 #include "server/model/backups/bucket_rules.h"
 #include "server/model/backups/target_reference.h"
@@ -693,7 +694,7 @@ static int check_member_setting(const char *name, const char *value, struct erro
     error_set(err, STATUS_INVALID_ARGUMENT, "Invalid cluster configuration key \"%s\"%s", name,
               verdict == KEY_UNKNOWN ? "" : " value");
     if (verdict == KEY_UNKNOWN && key_is_local(&server_keys, name)) {
-        return error_hint(err, "it is a server key: use \"config set %s=VALUE --target MEMBER\"", name);
+        return error_hint_shell(err, "it is a server key[: use \"config set %s=VALUE --target MEMBER\"]", name);
     }
     return verdict == KEY_UNKNOWN ? key_hint_name(&member_keys, NULL, name, err)
                                   : key_hint_value(&member_keys, key, value, err);

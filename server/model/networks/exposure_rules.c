@@ -2,6 +2,7 @@
 #include "exposure_rules.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 
 #include <string.h>
 
@@ -282,7 +283,7 @@ static int set_port(const struct addition *in, const Covey__V1__ExposedPort *wan
         if (!in->request->replace && !exposure_port_uses(port, former.target_backend[i])) {
             error_set(err, STATUS_FAILED_PRECONDITION, "Port %s of %s already leads to %s", port->listen_port,
                       in->balancer->listen_address, former.target_backend[i]);
-            return error_hint(err, "name its instance too, or replace it with \"covey expose --force\"");
+            return error_offer(err, OPTION_REPLACE_PORT, "name its instance too[, or replace it with {}]");
         }
         remove_backend_if_unused(in->balancer, former.target_backend[i]);
     }

@@ -3,6 +3,7 @@
 #include "description.h"
 #include "logins.h"
 
+#include "proto/rpc/refusal.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/roles.h"
 #include "server/core/base/change.h"
@@ -230,7 +231,7 @@ static int check_own(const struct update *in, const Covey__V1__Certificate *now,
 int certificate_refuse_unrestricted(struct error *err)
 {
     error_invalid(err, "restricted", "A client with projects must be restricted, because it would otherwise be an administrator");
-    return error_hint(err, "add --restricted or set \"restricted\" to true, or leave out the projects");
+    return error_hint_shell(err, "[add --restricted or ]set \"restricted\" to true, or leave out the projects");
 }
 
 static bool adds_project(const Covey__V1__UpdateCertificateRequest *request, const Covey__V1__Certificate *now)

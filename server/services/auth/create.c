@@ -3,6 +3,7 @@
 #include "certificates_private.h"
 #include "description.h"
 
+#include "server/model/refusals.h"
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/authority.h"
@@ -125,7 +126,7 @@ static int issue_token(struct rpc_call *call, const Covey__V1__CreateCertificate
     if (json_array_size(addresses) == 0) {
         json_decref(addresses);
         error_set(err, STATUS_INVALID_ARGUMENT, "Can't issue token when server isn't listening on network");
-        return error_hint(err, "first run \"covey config set core.https_address=:8443\"");
+        return error_advise(err, REMEDY(CONFIG_SET, .config = {{"core.https_address", ":8443"}}), "first run {}");
     }
     add_members(addresses);
     struct arena *arena = rpc_arena(call);

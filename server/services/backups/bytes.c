@@ -6,6 +6,7 @@
 #include "importer.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/input_end.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/images/archive_extension.h"
 #include "server/agent/transfer/backup_files.h"
 #include "server/agent/transfer/uploaded_disk.h"
@@ -233,7 +234,7 @@ static int refuse_backup_as_iso(const char *file, struct error *err)
         return STATUS_OK;
     }
     error_invalid(err, "type", "The file is a backup, and not an ISO file");
-    return error_hint(err, "import it with --type=backup");
+    return error_hint_shell(err, "import it with --type=backup");
 }
 
 static bool is_compressed(const char *backup)
@@ -284,9 +285,9 @@ static int describe_upload(const ProtobufCMessage *request, struct arena *arena,
     }
     *err = as_backup;
     return !may_be_disk ? (int)err->code
-           : is_volume  ? error_hint(err, "for a raw disk without a partition table, add --type=disk")
-                        : error_hint(err, "the file is no OVA or disk either; import a raw disk without a partition "
-                                           "table with \"covey storage volume import --type=disk\"");
+           : is_volume  ? error_hint_shell(err, "for a raw disk without a partition table, add --type=disk")
+                        : error_hint_shell(err, "the file is no OVA or disk either[; import a raw disk without a "
+                                                 "partition table with \"covey storage volume import --type=disk\"]");
 }
 
 /* Returns NULL if the request changes nothing. */

@@ -8,6 +8,7 @@
 #include "server/core/base/bytes.h"
 #include "server/helpers/common/disk_reader_wire.h"
 #include "server/model/devices/volume_source.h"
+#include "server/model/refusals.h"
 #include <limits.h>
 #include <string.h>
 #include <sys/param.h>
@@ -169,10 +170,8 @@ static int refuse_archive(const char *target, enum stored_kind kind, struct erro
     if (kind != STORED_INSTANCE && kind != STORED_VOLUME) {
         return error_hint(err, "export this backup instead");
     }
-    return error_hint(err,
-                      "restore a copy with \"covey backup restore %s NAME NEW-NAME\", and then use "
-                      "%s",
-                      target, kind == STORED_VOLUME ? PULL_FROM_VOLUME("") : PULL_FROM_INSTANCE(""));
+    return error_hint_shell(err, "restore a copy with \"covey backup restore %s NAME NEW-NAME\", and then use %s",
+                            target, kind == STORED_VOLUME ? PULL_FROM_VOLUME("") : PULL_FROM_INSTANCE(""));
 }
 
 /* `request` has "backup_target", "key", "snapshot" and "path". Call close_path() after a failure too. */
@@ -354,7 +353,7 @@ static int send_from_disk(struct reading *in, struct error *err)
 
 static int hint_at_older_backups(const char *target, struct error *err)
 {
-    return error_hint(err, "\"covey backup list %.64s\" shows the IDs of older backups", target);
+    return error_advise(err, REMEDY(BACKUP_LIST, .backup_target = target), "{} shows the IDs of older backups");
 }
 
 static int send_file(struct reading *in, const Covey__V1__PullBackupFileRequest *request, struct error *err)

@@ -2,6 +2,7 @@
 #include "target.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/mask.h"
@@ -222,7 +223,7 @@ static int check_members(struct draft *draft, bool force, struct error *err)
                                   force, err) == STATUS_OK) {
         return STATUS_OK;
     }
-    return error_hint(err, "--force saves the target anyway");
+    return error_offer(err, OPTION_SAVE_UNTESTED, "{} saves the target anyway");
 }
 
 /* Returns why the target cannot have the format restic, or NULL. */
@@ -483,7 +484,7 @@ static int forget_keys_of_removed(struct rpc_call *call, const Covey__V1__Update
     }
     error_set(err, STATUS_FAILED_PRECONDITION, "Backup target \"%.64s\" was removed, and its backups may need the keys",
               request->name);
-    return error_hint(err, "if you need none of those backups, add --force");
+    return error_offer(err, OPTION_FORGET_KEYS, "if you need none of those backups, add {}");
 }
 
 int update_backup_target(struct rpc_call *call, const Covey__V1__UpdateBackupTargetRequest *request, Report **response,

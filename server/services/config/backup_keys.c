@@ -3,6 +3,7 @@
 
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/backups/encryption_keys.h"
 #include "target_references.h"
 #include <stdcountof.h>
@@ -94,11 +95,11 @@ static int retire_keys(struct sql *sql, const struct backup_keys_change *change,
         error_set(err, STATUS_FAILED_PRECONDITION, "Backups in \"%.64s\" may need the keys in %s", target, name);
         error_field(err, "config.%s", name);
         if (!is_complete(change->before, target, arena)) {
-            return error_hint(err, "if you need none of those backups, edit the removed target with the options "
-                                   "--forget-retired-keys --force");
+            return error_hint_shell(err, "if you need none of those backups, edit the removed target with the options "
+                                         "--forget-retired-keys --force");
         }
-        return error_hint(err, "\"covey backup target edit %s --forget-retired-keys\" removes them if none does",
-                          target);
+        return error_hint_shell(err, "\"covey backup target edit %s --forget-retired-keys\" removes them if none does",
+                                target);
     }
     const char *former = field_of(change->before, target, "encryption_key", arena);
     const char *kept = encryption_keys_without(encryption_keys_join(former, given, arena), active, arena);

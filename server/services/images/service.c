@@ -2,6 +2,7 @@
  * operations, aliases.c the aliases. */
 #include "admission.h"
 
+#include "proto/rpc/refusal.h"
 #include "proto/core/url.h"
 #include "proto/rpc/omitted.h"
 #include "registry.h"
@@ -212,8 +213,8 @@ static int update_profiles(struct sql *sql, const struct update *in, int64_t id,
         return (int)err->code;
     }
     if (request->n_profiles == 0 && elsewhere > 0) { /* no rows would mean the default profile */
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The profiles of an image cannot be empty while another project has profiles for it; launch with --no-profiles instead");
+        error_set(err, STATUS_FAILED_PRECONDITION, "The profiles of an image cannot be empty while another project has profiles for it");
+        return error_hint_shell(err, "launch with --no-profiles instead");
     }
     return STATUS_OK;
 }

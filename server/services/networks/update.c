@@ -1,7 +1,7 @@
 /* Changing and renaming networks. The members are brought to the new configuration first, then it is stored; when one of them fails the others are brought
  * back. Repeating is harmless: members take the same configuration twice. On the leader, one thread per network name. */
 #include "networks.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/stored_names.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/manage/names.h"
@@ -98,7 +98,7 @@ static int compose(struct update *in, struct error *err)
         }
         if (local && !local_too) {
             error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
-            return error_hint(err, "name the member with --target MEMBER");
+            return error_hint_shell(err, "name the member[ with --target MEMBER]");
         }
         if (!local && !shared_too && !standalone && !str_eq(settings_get(&in->shared, key), value)) {
             return error_invalid(err, "config", "Config key \"%s\" may not be used as cluster member specific key", key);

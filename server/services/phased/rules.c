@@ -1,6 +1,6 @@
 /* The errors of the second phase, in LXD's order. Pure. */
 #include "phased.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 
 #include <string.h>
 
@@ -34,12 +34,12 @@ int phased_check(const struct phased_kind *kind, const struct phased_facts *fact
     if (!facts->exists) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%s not pending on any node (use --target <node> first)",
                   kind->pending);
-        return error_hint(err, "in a cluster, run the same create command once with --target MEMBER for each member, "
-                               "and then once without --target");
+        return error_hint_shell(err, "in a cluster, run the same create command once with --target MEMBER for each "
+                                     "member, and then once without --target");
     }
     if (!str_empty(facts->undefined)) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%s not defined on nodes: %s", kind->pending, facts->undefined);
-        return error_hint(err, "run the create command with --target MEMBER for each of them first");
+        return error_hint_shell(err, "run the create command with --target MEMBER for each of them first");
     }
     if (phased_type_check(kind, type, facts->type, err) != STATUS_OK) {
         return err->code;

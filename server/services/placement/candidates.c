@@ -15,6 +15,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/restrictions.h"
 #include "server/core/operations/operations.h"
+#include "server/model/refusals.h"
 #include "server/services/networks/addresses/proxy_ports.h"
 #include "server/services/networks/addresses/proxy_tenants.h"
 #include "server/services/volumes/bindings.h"
@@ -557,8 +558,9 @@ static void hint_restore(const struct placement_query *query, struct error *err)
         }
     }
     if (evacuated != NULL) {
-        error_hint(err, "every member that is online is evacuated, so first run \"covey cluster restore %s\"",
-                   evacuated->name);
+        error_blame_member(err, evacuated->name);
+        error_advise(err, REMEDY(CLUSTER_RESTORE, .member = evacuated->name),
+                     "every member that is online is evacuated[, so first run {}]");
     }
 }
 

@@ -1,6 +1,7 @@
 /* See damage.h. */
 #include "damage.h"
 
+#include "proto/rpc/refusal.h"
 #include "server/core/warnings/warnings.h"
 
 static int count_warnings(struct sql *sql, uint64_t member, const char *pool, int64_t *count, struct arena *arena,
@@ -25,8 +26,8 @@ int placement_check_damage(struct sql *sql, uint64_t member, int64_t pool, struc
     if (count == 0) {
         return STATUS_OK;
     }
-    return error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
-                         "Storage pool \"%s\" has lost data on that host, and takes no new instances. An administrator "
-                         "can follow \"covey doctor\", or accept the risk with \"covey warning ack\"",
-                         name);
+    error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
+                  "Storage pool \"%s\" has lost data on that host, and takes no new instances", name);
+    return error_hint_shell(
+        err, ". An administrator can follow \"covey doctor\", or accept the risk with \"covey warning ack\"");
 }

@@ -1,6 +1,7 @@
 /* Creates and deletes storage pools, through the two-phase mechanism of server/services/phased. Runs on worker
  * threads of the leader. */
 #include "pools.h"
+#include "proto/rpc/refusal.h"
 #include "remote.h"
 #include "server/core/base/strictness.h"
 #include "server/model/sql_values.h"
@@ -119,7 +120,8 @@ static int convert_nfs_source(struct phased_request *in, struct arena *arena, st
         return STATUS_OK;
     }
     if (in->target != 0 && daemon_clustered(the_daemon)) {
-        return error_invalid(err, "config.source", "An nfs pool has one source for all members: leave out --target");
+        error_invalid(err, "config.source", "An nfs pool has one source for all members");
+        return error_hint_shell(err, ": leave out --target");
     }
     if (!nfs_source_split(source, arena, &host, &path) || settings_get(&in->shared, "nfs.host") != NULL ||
         settings_get(&in->shared, "nfs.path") != NULL) {

@@ -3,6 +3,7 @@
 #include "pools.h"
 #include "remote.h"
 
+#include "proto/rpc/refusal.h"
 #include "proto/rpc/response_warnings.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
@@ -34,7 +35,8 @@ void pools_on_loss(pool_loss_fn *forget)
 static int check_request(const struct phased_request *request, struct error *err)
 {
     if (request->target == 0 && daemon_clustered(the_daemon)) {
-        return error_invalid(err, "target", "Name the member whose disk is lost with --target");
+        error_invalid(err, "target", "Name the member whose disk is lost");
+        return error_hint_shell(err, " with --target");
     }
     if (pool_driver_remote(request->type)) {
         return error_invalid(err, "recreate", "A pool with the driver %s is on no member's own disk", request->type);

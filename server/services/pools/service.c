@@ -1,5 +1,6 @@
 /* covey.v1.StoragePools: reading, changing keys, usage of the disk; create.c makes and removes. All handlers run on the leader, on worker threads. */
 #include "hidden.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/strictness.h"
 #include "sizes.h"
 #include "usage.h"
@@ -229,7 +230,7 @@ static int check_keys(const struct update *in, uint64_t member, struct error *er
         }
         if (local && member == 0) {
             error_invalid(err, "config", "Config key \"%s\" is cluster member specific", key);
-            return error_hint(err, "name the member with --target MEMBER");
+            return error_hint_shell(err, "name the member[ with --target MEMBER]");
         }
         if (!local && !standalone && member != 0 && !same) {
             return error_invalid(err, "config", "Config key \"%s\" may not be used as cluster member specific key", key);

@@ -1,6 +1,6 @@
 /* Projects.SetUpProject: a restricted project and its default profile, in one transaction. On the leader. */
 #include "projects.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 #include "server/core/base/quota.h"
@@ -66,8 +66,8 @@ static int choose(struct sql *sql, const struct resource *kind, const char *name
         return error_invalid(err, kind->field, "The cluster has no %s \"%.64s\" for instances", kind->field, named);
     }
     error_invalid(err, kind->field, "The cluster has no default %s for the project's instances", kind->field);
-    return error_hint(err, "%sname one, as with \"covey project setup %s\"", count == 0 ? "create and " : "",
-                      kind->flag);
+    return error_hint_shell(err, "%sname one[, as with \"covey project setup %s\"]", count == 0 ? "create and " : "",
+                            kind->flag);
 }
 
 /* The usual ones are those of the default profile in the project `default`. */
@@ -241,7 +241,7 @@ static int complete_config(struct setup *in, struct error *err)
     if (!key_bool(&project_keys, "restricted", settings_get(&in->config, "restricted")) ||
         projects__feature(&in->config, "features.networks", false)) {
         error_invalid(err, "config", "A project that is set up has restricted=true and features.networks=false");
-        return error_hint(err, "\"covey project create\" creates any other project");
+        return error_hint_shell(err, "\"covey project create\" creates any other project");
     }
     return STATUS_OK;
 }

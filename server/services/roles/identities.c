@@ -5,6 +5,7 @@
 #include "links.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/account.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/list_window.h"
 
@@ -295,9 +296,8 @@ static int write_deletion(struct sql *sql, void *ud, struct buf *result, struct 
         return (int)err->code;
     }
     if (!is_user(work->found[0])) {
-        return error_set(err, STATUS_INVALID_ARGUMENT,
-                         "A certificate is deleted from the trust store; use \"covey config trust remove %.12s\"",
-                         work->found[0]->id);
+        error_set(err, STATUS_INVALID_ARGUMENT, "A certificate is deleted from the trust store");
+        return error_hint_shell(err, "use \"covey config trust remove %.12s\"", work->found[0]->id);
     }
     if (work->found[0]->blocked) {
         return error_set(err, STATUS_FAILED_PRECONDITION,

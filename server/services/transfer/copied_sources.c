@@ -5,6 +5,7 @@
 #include "proto/core/time_units.h"
 #include "server/core/operations/jobs.h"
 #include "server/core/operations/operations.h"
+#include "server/model/refusals.h"
 #include "source_claim.h"
 
 enum {
@@ -123,8 +124,8 @@ static void refuse_for(struct reader_search *search, struct sql_stmt *row)
     if (!search->is_running) {
         error_hint(why, "that has just failed, so nothing was deleted; to delete anyway, try again in a few seconds");
     } else if (search->caller != NULL && rpc_sees(search->caller, sql_text(row, 3))) {
-        error_hint(why, "wait until operation %s has copied the data, or cancel it with \"covey operation delete %s\"",
-                   operation, operation);
+        error_advise(why, REMEDY(OPERATION_DELETE, .name = operation),
+                     "wait until operation %s has copied the data[, or cancel it with {}]", operation);
     } else {
         error_hint(why, "another request is still copying the data");
     }

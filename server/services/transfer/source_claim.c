@@ -3,7 +3,7 @@
 #include "source_claim.h"
 
 #include "copied_sources.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/backups/consistency.h"
 #include "source.h"
 
@@ -196,7 +196,7 @@ static int take_snapshots(struct source_claim *claim, bool *is_in_use, struct er
         error_set(err, STATUS_FAILED_PRECONDITION,
                   "The disks of the running instance would be copied at different times, because its storage pools "
                   "have no space for temporary snapshots");
-        return error_hint(err, "stop the instance first, free some space, or add --allow-inconsistent");
+        return error_hint_shell(err, "stop the instance first, free some space[, or add --allow-inconsistent]");
     }
     if (taken->skipped) {
         return STATUS_OK;

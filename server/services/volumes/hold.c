@@ -3,6 +3,7 @@
 #include "volumes.h"
 
 #include "files.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/services/pools/rules.h"
@@ -183,10 +184,10 @@ int volume_check_no_saved_state(struct sql *sql, const struct volume *volume, co
             const char *user = volume_user_is_shown(&users[i], caller, arena)
                                    ? arena_printf(arena, "instance \"%s\"", name)
                                    : VOLUME_HIDDEN_USER;
-            return error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
-                                 "Storage volume \"%s\" is used by the saved state of %s: start that "
-                                 "instance, and stop it without --stateful",
-                                 volume->name, user);
+            error_because(err, CAUSE_IN_USE, STATUS_FAILED_PRECONDITION,
+                          "Storage volume \"%s\" is used by the saved state of %s: start that instance, and stop it",
+                          volume->name, user);
+            return error_hint_shell(err, " without --stateful");
         }
     }
     return status;

@@ -3,6 +3,7 @@
 
 #include "admission.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/devices/volume_source.h"
 #include "server/model/storage/nfs_rules.h"
 #include "server/services/pools/remote.h"
@@ -125,8 +126,8 @@ static int check_separation(struct sql *sql, const struct volume *next, struct e
     error_set(err, STATUS_FAILED_PRECONDITION, "%s",
               directory != NULL ? "The directory contains volumes that covey has created"
                                 : "The pool's path is in the existing directory of another volume");
-    return error_hint(err, "keep the volumes that covey creates in a pool whose path is outside that directory, which "
-                           "a restore takes with --storage");
+    return error_hint_shell(err, "keep the volumes that covey creates in a pool whose path is outside that directory[, "
+                                 "which a restore takes with --storage]");
 }
 
 int volume_admit_nfs(struct sql *sql, const struct volume_admission *in, const char *driver, struct error *err)

@@ -2,6 +2,7 @@
 
 #include "lineages.h"
 #include "proto/core/cleanup.h"
+#include "proto/rpc/refusal.h"
 #include "replica_parts.h"
 #include "server/model/backups/consistency.h"
 #include <stdcountof.h>
@@ -91,10 +92,9 @@ int replicas_check_replaceable(struct sql *sql, const struct replica_filter *fil
             return (int)err->code;
         }
         if (replica_exceeds(&rows[i], own)) {
-            return error_set(err, STATUS_FAILED_PRECONDITION,
-                             "The replica on %s may have writes that the instance lacks. Run \"covey replica update\" "
-                             "first, which keeps it as a -lost copy",
-                             rows[i].location);
+            error_set(err, STATUS_FAILED_PRECONDITION, "The replica on %s may have writes that the instance lacks",
+                      rows[i].location);
+            return error_hint_shell(err, ". Run \"covey replica update\" first, which keeps it as a -lost copy");
         }
     }
     return STATUS_OK;
@@ -225,10 +225,10 @@ int replicas_release(struct sql *sql, int64_t instance, struct error *err)
 
 int replica_refuse_held(const struct replica *held, struct error *err)
 {
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "The replica on %s is kept, because a verification has found that the instance's own data may be "
-                     "damaged. If that data is right, run \"covey replica update --read-all\"",
-                     held->location);
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "The replica on %s is kept, because a verification has found that the instance's own data may be damaged",
+              held->location);
+    return error_hint_shell(err, ". If that data is right, run \"covey replica update --read-all\"");
 }
 
 int replicas_drop_orphans(struct sql *sql, struct error *err)

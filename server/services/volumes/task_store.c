@@ -1,10 +1,9 @@
 /* The write that stores a transferred custom volume with its snapshots: as a new volume, or into a refreshed one. */
 #include "guard.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/entering.h"
 #include "server/model/keys/key_table.h"
 #include "task.h"
-
-#include "proto/core/hint.h"
 
 typedef Covey__Internal__V1__VolumeTask Request;
 
@@ -56,7 +55,7 @@ int volume_task_find_refreshed(struct sql *sql, const struct volume_filter *name
         return STATUS_OK;
     }
     error_invalid(err, "target", "More than one cluster member has a volume named \"%s\"", named->name);
-    return error_hint(err, "choose the one to refresh with --destination-target, or rename the others");
+    return error_hint_shell(err, "choose the one to refresh[ with --destination-target], or rename the others");
 }
 
 int volume_task_guard(struct sql *sql, const Request *request, const struct volume *source,

@@ -14,7 +14,7 @@
 
 #define INSTEAD                                                                                                        \
     "; without that, volumes can only have an existing directory (" VOLUME_DIRECTORY_KEY                               \
-    "), and a copy or restore needs another pool, as with --storage"
+    "), and a copy or restore needs another pool"
 
 enum {
     REQUEST_MS = 10 * 1000, /* a NAS may have to wake its disks */

@@ -2,6 +2,7 @@
 #include "maintenance.h"
 
 #include "proto/core/json_text.h"
+#include "server/model/refusals.h"
 #include <string.h>
 
 enum { ID_DIGITS = 64 };
@@ -193,9 +194,8 @@ int restic_prune_repository(struct maintenance *in, struct error *err)
         return error_set(err, STATUS_FAILED_PRECONDITION, "%s", state->obstacle);
     }
     if (state->source == STATE_DAMAGED) { /* the same; and the next verification must read all data */
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The results of the last verification are damaged; run \"covey backup verify %s\"",
-                         in->bucket.name);
+        error_set(err, STATUS_FAILED_PRECONDITION, "The results of the last verification are damaged");
+        return error_advise(err, REMEDY(BACKUP_VERIFY, .backup_target = in->bucket.name), "run {}");
     }
     state->done_ms[TASK_PRUNE] = time_unix_ns() / 1000000;
     return group_store_state(&in->bucket, in->current, err);

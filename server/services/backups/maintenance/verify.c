@@ -3,6 +3,7 @@
 #include "maintenance.h"
 
 #include "proto/core/json_text.h"
+#include "server/model/refusals.h"
 #include "server/services/backups/listing.h"
 #include <inttypes.h>
 #include <stdlib.h>
@@ -156,10 +157,10 @@ static int confirm_loss(const struct maintenance *in, const struct backup_catalo
         *err = why;
         return status;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "%s has an incomplete set: the backup %s %s. Put the missing files back, or delete that backup. "
-                     "\"covey backup list\" shows all incomplete sets",
-                     in->bucket.label, key, catalog_flaw(backup, in->arena));
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "%s has an incomplete set: the backup %s %s. Put the missing files back, or delete that backup",
+              in->bucket.label, key, catalog_flaw(backup, in->arena));
+    return error_advise(err, REMEDY(BACKUP_LIST), ". {} shows all incomplete sets");
 }
 
 int verify_sets(const struct maintenance *in, struct error *err)

@@ -1,9 +1,9 @@
 /* Reads the index of the requested backup, and chooses the backups of its volumes. See recover.h. */
 #include "recover.h"
 
-#include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "server/core/base/project.h"
+#include "server/model/refusals.h"
 #include "server/model/storage/nfs_rules.h"
 #include "server/services/backups/earlier_project.h"
 #include "server/services/backups/listing.h"
@@ -54,7 +54,8 @@ static int read_index(const struct recovery *recovery, const struct stored *back
     }
     const bool is_last = catalog_history(&recovery->catalog, &backup->name, &history) > 0 && history[0] == backup;
     error_prefix(err, "The %sbackup %s cannot be read", is_last ? "last " : "", backup->key);
-    return error_hint(err, "run \"covey backup verify %s\" to find the backups that are intact", recovery->bucket.name);
+    return error_advise(err, REMEDY(BACKUP_VERIFY, .backup_target = recovery->bucket.name),
+                        "run {} to find the backups that are intact");
 }
 
 /* *location is the member that had the volume; "" in a shared pool. */

@@ -4,6 +4,7 @@
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
+#include "server/model/refusals.h"
 #include "server/services/backups/earlier_project.h"
 #include "server/services/backups/former.h"
 #include "server/services/backups/listing.h"
@@ -69,8 +70,8 @@ static int find_lost_volume(struct sql *sql, struct recovery *recovery, struct e
         if (wanted->id != 0) {
             error_set(err, STATUS_FAILED_PRECONDITION, "More than one offline member has a volume named \"%s\"",
                       wanted->name);
-            return error_hint(err, "name the backup by its key, which \"covey backup list %s\" shows",
-                              recovery->bucket.name);
+            return error_advise(err, REMEDY(BACKUP_LIST, .backup_target = recovery->bucket.name),
+                                "name the backup by its key[, which {} shows]");
         }
         wanted->id = volumes[i].id;
     }
@@ -355,7 +356,9 @@ int recovery__check_damage(const struct recovery *recovery, const struct stored 
         error_hint(err, "the newest intact one is %s", intact->key);
     }
     if (recovery->rehearses) {
-        return error_hint(err, "a rehearsal uses the last backup, so make a new one with \"covey backup create\"");
+        return error_hint_shell(err,
+                                "a rehearsal uses the last backup, so make a new one[ with \"covey backup create\"]");
     }
-    return intact != NULL ? error_hint(err, "choose another backup by its key, or with --before") : (int)err->code;
+    return intact != NULL ? error_hint_shell(err, "choose another backup by its key[, or with --before]")
+                          : (int)err->code;
 }

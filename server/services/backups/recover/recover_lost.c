@@ -2,8 +2,8 @@
  * recover.h. */
 #include "recover.h"
 
-#include "proto/core/hint.h"
 #include "proto/core/time_units.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/source_places.h"
@@ -156,9 +156,9 @@ int recovery__check_not_back(const struct recovery *recovery, struct error *err)
     error_set(err, STATUS_FAILED_PRECONDITION, "The restore would overwrite data on %s, which is online",
               recovery->member_name);
     if (recovery->lost.member != 0) {
-        return error_hint(err, "to attach the volumes there as they are, add --keep-volumes");
+        return error_offer(err, OPTION_KEEP_VOLUMES, "to attach the volumes there as they are, add {}");
     }
-    return error_hint(err, "if you want that, repeat the command without --host-is-off");
+    return error_hint_shell(err, "if you want that, repeat the command without --host-is-off");
 }
 
 int recovery__give_up(struct sql *sql, struct recovery *recovery, struct error *err)

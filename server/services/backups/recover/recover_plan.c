@@ -2,6 +2,7 @@
 #include "recover.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/members.h"
 #include "server/core/base/entering.h"
 #include "server/core/base/quota.h"
@@ -115,8 +116,9 @@ static int find_present(struct sql *sql, struct recovery *recovery, struct error
     if (!recovery->request->in_place || found->phase != PHASE_CREATED) {
         error_set(err, STATUS_ALREADY_EXISTS, "Instance \"%s\" already exists", recovery->name);
         return found->phase != PHASE_CREATED ? instance_hint_leftover(sql, found->id, err)
-               : recovery->is_copy           ? (int)err->code
-                                   : error_hint(err, "replace it with --in-place, or give a new name for a copy");
+               : recovery->is_copy
+                   ? (int)err->code
+                   : error_offer(err, OPTION_IN_PLACE, "[replace it with {}, or ]give a new name for a copy");
     }
     if (!recovery__is_backup_of(root->backup, root->old.from.created_ns, found->id, found->created_ns)) {
         error_set(err, STATUS_ALREADY_EXISTS,
@@ -276,8 +278,9 @@ static int choose_member(struct sql *sql, const struct planning *in, struct erro
                       member != NULL ? member->name : "(unknown)");
         view_unref(view);
         return in->target != 0 ? (int)err->code
-                               : error_hint(err, "a copy under another name can go to another member; to keep the "
-                                                 "name, turn that host off, and use --in-place --host-is-off");
+                               : error_offer(err, OPTION_IN_PLACE | OPTION_HOST_IS_OFF,
+                                             "a copy under another name can go to another member[; to keep the name, "
+                                             "turn that host off, and use {}]");
     }
     return STATUS_OK;
 }
@@ -468,8 +471,13 @@ static int decide_volume(struct sql *sql, struct recovery *recovery, struct reco
     }
     if (part->present != NULL && !recovery->request->in_place) {
         error_set(err, STATUS_ALREADY_EXISTS, "Volume %s/%s already exists", place->pool, place->name);
-        return error_hint(err, "%sreplace its data by the backup with --in-place, or give a new name for a copy",
-                          recovery->root != NULL ? "attach it with its present data with --keep-volumes, " : "");
+        if (recovery->root == NULL) {
+            return error_offer(err, OPTION_IN_PLACE,
+                               "[replace its data by the backup with {}, or ]give a new name for a copy");
+        }
+        error_offer(err, OPTION_KEEP_VOLUMES, "attach it with its present data with {}");
+        error_offer(err, OPTION_IN_PLACE, ", replace its data by the backup with {}");
+        return error_hint_shell(err, ", or give a new name for a copy");
     }
     if (part->present != NULL && volume_has_directory(part->present)) {
         part->action = RECOVERY_KEEP;
@@ -551,7 +559,7 @@ static int store_dry_run(struct sql *sql, struct planning *in, struct buf *resul
     }
     *err = (struct error)ERROR_INIT;
     recovery__note(in->recovery, "The snapshots may exceed the project's disk quota, which is checked when they have "
-                                 "arrived; --instance-only leaves them out");
+                                 "arrived; a restore without snapshots needs less");
     return STATUS_OK;
 }
 
@@ -716,16 +724,17 @@ int recovery__check_complete(const struct recovery *recovery, struct error *err)
         error_set(err, STATUS_FAILED_PRECONDITION, "The restore would be incomplete, so nothing was changed: %s",
                   note->text);
         if (str_eq(note->missing_kind, "volume")) {
-            return error_hint(err,
-                              "attach a volume %s to the instance and use --keep-volumes, or restore a copy under a "
-                              "new name",
-                              note->missing_name);
+            return error_hint_shell(err,
+                                    "attach a volume %s to the instance and keep the volumes[ with --keep-volumes], or "
+                                    "restore a copy under a new name",
+                                    note->missing_name);
         }
         if (!str_empty(note->missing_kind)) {
             return error_hint(err, "create the %s %s, or restore a copy under a new name", note->missing_kind,
                               note->missing_name);
         }
-        return error_hint(err, "leave the volumes as they are with --keep-volumes, or restore a copy under a new name");
+        return error_offer(err, OPTION_KEEP_VOLUMES,
+                           "[leave the volumes as they are with {}, or ]restore a copy under a new name");
     }
     return STATUS_OK;
 }

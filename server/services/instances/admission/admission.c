@@ -8,6 +8,7 @@
 #include "ineffective_sizes.h"
 #include "nics.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/entering.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
@@ -244,9 +245,8 @@ static int check_references(struct sql *sql, const struct check *check, struct e
         volumes_other_devices(&disks, admission->followers, admission->follower_count, check->arena);
     if (volumes_check_devices(sql, next->project_id, next->member, &attached, err) != STATUS_OK) {
         return admission->now != NULL && check->enters_project && err->cause == CAUSE_NO_VOLUME
-                   ? error_hint(err,
-                                "only an instance's own volumes follow it to another project, so first copy it with "
-                                "\"covey storage volume copy --target-project\", or detach it")
+                   ? error_hint_shell(err, "only an instance's own volumes follow it to another project, so first copy "
+                                           "it[ with \"covey storage volume copy --target-project\"], or detach it")
                    : (int)err->code;
     }
     if (check_profile_disks(sql, check, &attached, err) != STATUS_OK) {
@@ -298,9 +298,9 @@ static int check_snapshots(const struct check *check, struct error *err)
         !restriction_blocks(&check->rules, "restricted.snapshots")) {
         return STATUS_OK;
     }
-    return error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED,
-                         "Project \"%s\" doesn't allow for snapshot creation: copy or export it with --instance-only",
-                         admission->next->project);
+    error_because(err, CAUSE_RESTRICTED, STATUS_PERMISSION_DENIED, "Project \"%s\" doesn't allow for snapshot creation",
+                  admission->next->project);
+    return error_offer(err, OPTION_WITHOUT_SNAPSHOTS, ": copy or export it with {}");
 }
 
 static bool assigns_addresses(const struct check *check)

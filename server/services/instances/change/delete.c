@@ -6,6 +6,7 @@
 #include "server/core/base/quota.h"
 #include "server/core/base/stored_names.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/create/create.h"
@@ -361,13 +362,14 @@ static const struct op_kind delete_kind = {
 static int hint_unreachable(const struct instance *instance, struct arena *arena, struct error *err)
 {
     if (is_lost_copy(instance)) {
-        return error_hint(err,
-                          "delete this copy when that host is back; if the host is lost for good, \"covey cluster "
-                          "remove --force --host-is-off %s\" deletes the copy too",
-                          instance->member_name);
+        return error_advise(
+            err, REMEDY(CLUSTER_REMOVE, .member = instance->member_name, .flags = "force host-is-off"),
+            "delete this copy when that host is back[; if the host is lost for good, {} deletes the copy too]");
     }
-    return error_hint(err, "if that host is lost, an administrator can run \"covey cluster give-up %s %s%s\"",
-                      instance->member_name, instance->name, project_option(instance->project, arena));
+    return error_advise(err,
+                        REMEDY(CLUSTER_GIVE_UP, .member = instance->member_name, .project = instance->project,
+                               .instance = instance->name),
+                        "if that host is lost, an administrator can run {}");
 }
 
 int delete_instance(struct rpc_call *call, const Covey__V1__DeleteInstanceRequest *request,

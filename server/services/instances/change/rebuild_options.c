@@ -2,6 +2,7 @@
 #include "rebuild_options.h"
 
 #include "covey/internal/v1/application.call.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/agents.h"
 #include "server/core/base/project.h"
 #include "server/model/instances/oci_rules.h"
@@ -78,10 +79,10 @@ int rebuild_check_data(struct op *op, const struct instance *instance, const Cov
     for (size_t i = 0; i < paths->n_values; i++) {
         list = arena_printf(op_arena(op), "%s%s%s", list, i > 0 ? ", " : "", paths->values[i]);
     }
-    return paths->n_values == 0
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "A rebuild would delete the data in %.300s: move it from the root disk to a volume, or pass "
-                           "--discard-data. Attaching a volume there only hides the data",
-                           list);
+    if (paths->n_values == 0) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "A rebuild would delete the data in %.300s: move it from the root disk to a volume", list);
+    return error_offer(err, OPTION_DISCARD_DATA, "[, or pass {}]. Attaching a volume there only hides the data");
 }

@@ -6,8 +6,8 @@
 #include "covey/v1/backup.pb-c.h"
 #include "create.h"
 #include "import_overrides.h"
-#include "proto/core/hint.h"
 #include "proto/core/size.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/machines/machine_files.h"
@@ -179,10 +179,9 @@ static int check_namesakes(struct sql *sql, const struct creation *creation, str
         }
         const int status = namesake_check(sql, &user, disk, DISK_FROM_FILE, creation->arena, err);
         if (status == STATUS_FAILED_PRECONDITION) {
-            return error_hint(err,
-                              "to attach it to both, add --share-volumes, or detach it until the import has ended; to "
-                              "attach another volume, add -d %s,source=VOLUME",
-                              disk->name);
+            error_hint_shell(err,
+                             "[to attach it to both, add --share-volumes, or ]detach it until the import has ended");
+            return error_hint_shell(err, "to attach another volume, add -d %s,source=VOLUME", disk->name);
         }
         if (status != STATUS_OK) {
             return status;

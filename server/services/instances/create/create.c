@@ -4,6 +4,7 @@
 #include "backup_source.h"
 #include "disk_source.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "proto/rpc/response_warnings.h"
 #include "refresh.h"
 #include "server/cluster/cluster.h"
@@ -304,7 +305,8 @@ static int check_upload_fits(const struct creation *work, struct error *err)
     error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
                   "Storage pool \"%s\" has too little free space on the member that has received the backup",
                   from->pool);
-    return error_hint(err, "choose another member with --target, or another pool with --storage");
+    error_hint_shell(err, "choose another member[ with --target]");
+    return error_hint_shell(err, ", or another pool[ with --storage]");
 }
 
 int create_from_backup(struct rpc_call *call, const Covey__V1__CreateInstanceRequest *request,

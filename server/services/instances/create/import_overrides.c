@@ -5,6 +5,7 @@
 #include "covey/v1/backup.pb-c.h"
 #include "proto/core/hint.h"
 #include "proto/core/size.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/devices/device_options.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/machines/machine_files.h"
@@ -120,7 +121,7 @@ static int check_root(const struct creation *creation, const struct spec *before
     int64_t bytes = 0;
     if (pool != NULL && !str_eq(pool, root_option(after, "pool"))) {
         error_invalid(err, "overrides.devices", "The root disk of this import must be in the pool \"%s\"", pool);
-        return error_hint(err, "choose another pool with --storage");
+        return error_hint_shell(err, "choose another pool[ with --storage]");
     }
     if (creation->type == INSTANCE_TYPE_MACHINE && size != NULL && size_parse(size, &bytes) == 0 && bytes > 0 &&
         creation->root_bytes - bytes > MACHINE_DISK_SLACK_BYTES) {

@@ -3,6 +3,7 @@
 
 #include "carried_arrival.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/transfer/migration.h"
 #include "server/services/volumes/devices.h"
@@ -272,7 +273,8 @@ static int refuse_unpaired(const char *device, const char *reason, struct error 
 {
     error_set(err, STATUS_FAILED_PRECONDITION, "The volume of disk \"%s\" cannot be refreshed, because %s", device,
               reason);
-    return error_hint(err, "remove that disk from the copy, so that it gets a new volume, or add --share-volumes");
+    return error_hint_shell(err,
+                            "remove that disk from the copy, so that it gets a new volume[, or add --share-volumes]");
 }
 
 static int pair_present(struct sql *sql, const struct migration_volumes *plan, struct refresh_volumes *refresh,

@@ -2,6 +2,7 @@
 #include "replica_swap.h"
 
 #include "covey/internal/v1/replica_copies.call.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/members.h"
 #include "server/model/storage/volume_contents.h"
 #include "server/services/instances/policy/rest_mark.h"
@@ -224,7 +225,8 @@ int replica_check_source(struct op *op, uint64_t member, const Covey__Internal__
         STATUS_DATA_LOSS) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_DATA_LOSS, "%s. To continue from a replica, run \"covey replica promote\"", why.text);
+    error_set(err, STATUS_DATA_LOSS, "%s", why.text);
+    return error_hint_shell(err, ". To continue from a replica, run \"covey replica promote\"");
 }
 
 static bool is_empty(const struct transfer *transfer, uint64_t member, const Covey__Internal__V1__VolumeSpec *volume)
@@ -248,10 +250,10 @@ static int check_last_contents(const struct swapped_volume *volume, struct error
         !is_empty(transfer, transfer->from, transfer->volume.source) || is_replica_empty(transfer)) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "%s has become empty, and the move would replace the only replica with its last contents. Run "
-                     "\"covey replica update\" first, which saves them as a snapshot",
-                     volume->row == 0 ? "The root disk" : transfer->subject);
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "%s has become empty, and the move would replace the only replica with its last contents",
+              volume->row == 0 ? "The root disk" : transfer->subject);
+    return error_hint_shell(err, ". Run \"covey replica update\" first, which saves them as a snapshot");
 }
 
 /* A move keeps no last contents, so a root without any entry may replace only a replica that is empty too. */
@@ -273,12 +275,11 @@ static int check_not_older(const struct replica_swap *swap, struct error *err)
     if (status != STATUS_OK || older.place == NULL) {
         return status;
     }
-    return error_set(
-        err, STATUS_FAILED_PRECONDITION,
-        "%s. Run \"covey replica update\" first, which keeps the replica as a -lost copy",
-        older.lacks_source
-            ? "A replica has a volume that the instance's member has lost"
-            : "A disk of the instance may have gone back to an older state, and then lacks writes of a replica");
+    error_set(err, STATUS_FAILED_PRECONDITION, "%s",
+              older.lacks_source
+                  ? "A replica has a volume that the instance's member has lost"
+                  : "A disk of the instance may have gone back to an older state, and then lacks writes of a replica");
+    return error_hint_shell(err, ". Run \"covey replica update\" first, which keeps the replica as a -lost copy");
 }
 
 int replica_swap_check_snapshots(const struct replica_swap *swap, struct error *err)

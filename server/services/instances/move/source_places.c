@@ -5,6 +5,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/time_units.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/read/snapshots.h"
 #include "server/services/transfer/route.h"
 #include "server/services/transfer/transfer.h"
@@ -338,9 +339,8 @@ int source_places_guard_instance(int64_t instance, struct arena *arena, struct e
         return status;
     }
     error_set(err, STATUS_FAILED_PRECONDITION, "A replica of the instance has data that its member may have lost");
-    return error_hint(err,
-                      "continue from it with \"covey replica promote\", or set replica.members=0 and wait until it "
-                      "has become a -lost copy");
+    return error_hint_shell(err, "continue from it[ with \"covey replica promote\"], or set replica.members=0 and wait "
+                                 "until it has become a -lost copy");
 }
 
 static int read_replicated(struct sql *sql, void *ud, struct error *err)
@@ -359,10 +359,8 @@ static int refuse_for_volume(const struct instance *instance, const char *projec
     if (!str_eq(instance->project, project)) {
         return error_hint(err, "the replica is of an instance in another project; its update keeps it as a -lost copy");
     }
-    return error_hint(err,
-                      "keep it as a -lost copy first, with \"covey replica update %s%s\", or with replica.members=0 if "
-                      "that fails",
-                      instance->name, project_option(project, arena));
+    return error_advise(err, REMEDY(REPLICA_UPDATE, .project = instance->project, .instance = instance->name),
+                        "keep it as a -lost copy first[, with {}, or with replica.members=0 if that fails]");
 }
 
 int source_places_guard_volume(int64_t volume, const char *project, struct arena *arena, struct error *err)

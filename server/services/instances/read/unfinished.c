@@ -2,6 +2,7 @@
 #include "unfinished.h"
 
 #include "proto/core/hint.h"
+#include "server/model/refusals.h"
 
 int unfinished_refuse(const struct instance *instance, struct error *err)
 {
@@ -15,8 +16,8 @@ int unfinished_refuse(const struct instance *instance, struct error *err)
     if (!is_creation) {
         return error_hint(err, "operation %s is deleting it, and cannot be cancelled", operation);
     }
-    return error_hint(err, "operation %s is creating it; cancel that with \"covey operation delete %s\"", operation,
-                      operation);
+    return error_advise(err, REMEDY(OPERATION_DELETE, .name = operation),
+                        "operation %s is creating it[; cancel that with {}]", operation);
 }
 
 int unfinished_refuse_row(struct sql *sql, int64_t id, struct error *err)

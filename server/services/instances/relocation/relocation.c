@@ -2,6 +2,7 @@
 #include "relocation.h"
 
 #include "crash_watch.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/interrupt.h"
@@ -175,10 +176,10 @@ static int move_running(struct relocation_work *work, struct error *err)
     struct held *held = work->held;
     struct destination to = work->relocation->to;
     if (!runtimes_can_move_live(held->instance->type)) {
-        return error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
-                             "Failed stopping instance \"%s\": Unable to perform container live migration; --stateless "
-                             "stops it and starts it there",
-                             held->instance->name);
+        error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
+                      "Failed stopping instance \"%s\": Unable to perform container live migration",
+                      held->instance->name);
+        return error_offer(err, OPTION_RESTART_TO_MOVE, "{} stops it and starts it there");
     }
     to.live = true;
     if (held_mark_home(held, err) != STATUS_OK || move_live_yielding(held, &to, err) != STATUS_OK) {

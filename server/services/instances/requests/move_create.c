@@ -6,6 +6,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/project.h"
 #include "server/core/base/strictness.h"
+#include "server/model/refusals.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
 #include "server/services/instances/move/relocate.h"
@@ -38,8 +39,9 @@ static int check_target(const struct new_move *move, const struct placement_memb
     }
     if (target->state == MEMBER_EVACUATED) {
         error_because(err, CAUSE_MEMBER_EVACUATED, STATUS_PERMISSION_DENIED, "Cluster member is evacuated");
-        return error_hint(err, "after a failover or maintenance, \"covey cluster restore %s\" returns it to service",
-                          target->name);
+        error_blame_member(err, target->name);
+        return error_advise(err, REMEDY(CLUSTER_RESTORE, .member = target->name),
+                            "after a failover or maintenance, {} returns it to service");
     }
     if (!target->online) {
         return error_because(err, CAUSE_MEMBER_OFFLINE, STATUS_FAILED_PRECONDITION, "Target node is offline");

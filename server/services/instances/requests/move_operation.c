@@ -2,7 +2,7 @@
  * that is to keep running. */
 #include "move_operation.h"
 
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/runtimes.h"
 #include "server/cluster/members.h"
 #include "server/services/instances/move/move.h"
@@ -133,7 +133,7 @@ static int relocate_held(struct rename_run *run, struct held *held, struct error
         if (err->cause == CAUSE_NONE) {
             err->cause = CAUSE_RUNNING;
         }
-        return error_hint(err, "--stateless moves it with a restart");
+        return error_offer(err, OPTION_RESTART_TO_MOVE, "{} moves it with a restart");
     }
     return relocation_status(result, err);
 }

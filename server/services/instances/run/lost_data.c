@@ -2,9 +2,9 @@
 #include "lost_data.h"
 
 #include "covey/internal/v1/probes.call.h"
-#include "proto/core/hint.h"
 #include "server/cluster/agents.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 
 char **lost_data_find_each(uint64_t member, Covey__Internal__V1__InstanceSpec **specs, size_t count,
                            struct arena *arena)
@@ -39,15 +39,17 @@ void lost_data_hint_move(const struct instance *instance, Covey__Internal__V1__I
                          struct error *err)
 {
     struct replica_count replicas = {.instance = instance->id};
-    const char *option = project_option(instance->project, arena);
     if (err->code == STATUS_CANCELLED || lost_data_find(instance->member, spec, arena) == NULL ||
         daemon_read(the_daemon, DB_LOCAL, count_replicas, &replicas, NULL, ERROR_IGNORED) != STATUS_OK) {
         return;
     }
     if (replicas.count > 0) {
-        error_hint(err, "to continue from a replica, first run \"covey replica promote %s%s\"", instance->name, option);
+        error_advise(err, REMEDY(REPLICA_PROMOTE, .project = instance->project, .instance = instance->name),
+                     "to continue from a replica, first run {}");
     } else {
-        error_hint(err, "it has no replica; to leave it on %s, run \"covey config set %s cluster.evacuate=stop%s\"",
-                   instance->member_name, instance->name, option);
+        error_advise(err,
+                     REMEDY(CONFIG_SET, .project = instance->project, .instance = instance->name,
+                            .config = {{"cluster.evacuate", "stop"}}),
+                     "it has no replica[; to leave it on %s, run {}]", instance->member_name);
     }
 }

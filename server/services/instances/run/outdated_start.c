@@ -5,6 +5,7 @@
 #include "server/core/warnings/warnings.h"
 #include "server/model/conditions.h"
 #include "server/model/keys/project_name.h"
+#include "server/model/refusals.h"
 #include "server/services/transfer/unsearched.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/volumes.h"
@@ -91,16 +92,18 @@ int outdated_start_check(const struct instance *instance, bool is_automatic, str
         return (int)err->code;
     }
     if (in.warning != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "The recovered database names an outdated copy of the %s. To continue with the newer "
-                         "data, run \"covey admin recover\". To start this copy, first run \"covey warning delete %s\"",
-                         in.volume != NULL ? arena_printf(&arena, "volume \"%s\"", in.volume) : "instance", in.warning);
+        error_set(err, STATUS_FAILED_PRECONDITION, "The recovered database names an outdated copy of the %s",
+                  in.volume != NULL ? arena_printf(&arena, "volume \"%s\"", in.volume) : "instance");
+        error_advise(err, REMEDY(ADMIN_RECOVER), ". To continue with the newer data, run {}");
+        return error_advise(err, REMEDY(WARNING_DELETE, .name = in.warning), ". To start this copy, first run {}");
     }
     if (in.awaited == NULL) {
         return STATUS_OK;
     }
-    return error_set(err, STATUS_FAILED_PRECONDITION,
-                     "Member %s has not been searched since the database was recovered, and may have newer data of the "
-                     "instance. Start that member. If it is lost, run \"covey start %s%s\"",
-                     in.awaited, instance->name, project_option(instance->project, &arena));
+    error_set(err, STATUS_FAILED_PRECONDITION,
+              "Member %s has not been searched since the database was recovered, and may have newer data of the "
+              "instance. Start that member",
+              in.awaited);
+    return error_advise(err, REMEDY(START, .project = instance->project, .instance = instance->name),
+                        ". If it is lost, run {}");
 }

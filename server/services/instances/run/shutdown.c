@@ -5,8 +5,8 @@
 
 #include "power.h"
 #include "proto/core/cleanup.h"
-#include "proto/core/hint.h"
 #include "proto/core/speedup.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/agents.h"
 #include "server/services/instances/instance.h"
 
@@ -124,8 +124,8 @@ static int refuse_to_kill(const struct instance *instance, struct patience patie
     error_because(err, CAUSE_RUNNING, STATUS_FAILED_PRECONDITION,
                   "Instance \"%s\" has not shut down within %lld s, and was left running", instance->name,
                   (long long)patience.timeout_s);
-    return error_hint(err, "stop it first, with --force if it hangs, or set boot.host_shutdown_timeout to the seconds "
-                           "after which it may be killed");
+    return error_hint_shell(err, "stop it first[, with --force if it hangs], or set boot.host_shutdown_timeout to the "
+                                 "seconds after which it may be killed");
 }
 
 /* A cancellation or a failure leaves the guest alone. If it shuts down later, the reconciler starts it again. */

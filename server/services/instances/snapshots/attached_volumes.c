@@ -2,6 +2,7 @@
 #include "attached_volumes.h"
 
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/services/volumes/admission.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
@@ -28,10 +29,9 @@ int attached_volumes_read_mode(const char *field, const char *text, enum volumes
     return STATUS_OK;
 }
 
-static int hint_root_only(const char *action, const char *field, struct error *err)
+static int hint_root_only(const char *action, const char *field, enum request_option option, struct error *err)
 {
-    return error_hint(err, "to %s only the root disk, use --disk-volumes=root, or %s \"root\" in the API", action,
-                      field);
+    return error_offer(err, option, "to %s only the root disk, use {}, or %s \"root\" in the API", action, field);
 }
 
 /* ---- saved state ---- */
@@ -100,7 +100,9 @@ static int insert_for_device(struct sql *sql, const struct snapshot_target *targ
         if (snapshot_companion_insert(&volume_snapshot_owner, sql, &request, target, operation, &row, err) !=
             STATUS_OK) {
             error_prefix(err, "Storage volume \"%s\"", volume->name);
-            return volume_is_dependent(device) ? (int)err->code : hint_root_only("take", "disk_volumes_mode", err);
+            return volume_is_dependent(device)
+                       ? (int)err->code
+                       : hint_root_only("take", "disk_volumes_mode", OPTION_SNAPSHOT_ROOT_ONLY, err);
         }
         json_object_set_new(taken, volume->volume, json_string(row.volume));
     }
@@ -351,13 +353,13 @@ static int check_state_fits(const struct resolved_snapshot *resolved, struct vol
                 err, STATUS_FAILED_PRECONDITION,
                 "The state in snapshot \"%s\" needs storage volume \"%s\", which cannot be rolled back because %s",
                 restore.snapshot, disk->name, disk->reason);
-            return error_hint(err, "restore the snapshot without --stateful");
+            return error_offer(err, OPTION_WITHOUT_STATE, "restore the snapshot {}");
         }
     }
     if (resolved->keeps_devices) {
         error_set(err, STATUS_FAILED_PRECONDITION, "The state in snapshot \"%s\" needs all devices of that time. %s",
                   restore.snapshot, resolved->kept);
-        return error_hint(err, "restore the snapshot without --stateful");
+        return error_offer(err, OPTION_WITHOUT_STATE, "restore the snapshot {}");
     }
     return STATUS_OK;
 }
@@ -375,8 +377,8 @@ static int check_complete(const struct resolved_snapshot *resolved, struct volum
                       "Storage volume \"%s\" cannot be rolled back to \"%s\", because %s", disk->name, restore.snapshot,
                       disk->reason);
             return disk->outcome == DISK_CONTENT_LOST
-                       ? hint_root_only("restore", "restore_disk_volumes_mode", err)
-                       : error_hint(err, "without --disk-volumes, the restore leaves that volume as it is");
+                       ? hint_root_only("restore", "restore_disk_volumes_mode", OPTION_RESTORE_ROOT_ONLY, err)
+                       : error_hint_shell(err, "without --disk-volumes, the restore leaves that volume as it is");
         }
     }
     for (size_t i = 0; i < resolved->disk_count && restore.mode == VOLUMES_ALL && !has_volumes; i++) {

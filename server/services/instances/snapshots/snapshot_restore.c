@@ -3,6 +3,7 @@
 #include "snapshot_restore.h"
 
 #include "attached_volumes.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/data_guard.h"
 #include "server/services/instances/admission/admission.h"
 #include "server/services/instances/admission/nics.h"
@@ -17,7 +18,6 @@
 #include "server/services/instances/run/lifecycle.h"
 #include "server/services/instances/run/power.h"
 
-#include "proto/core/hint.h"
 #include "server/cluster/members.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/project.h"
@@ -570,7 +570,7 @@ static int check_settings(struct sql *sql, const struct restore_request *in, con
     if (compose_restored(sql, in->found, present, in->admin, in->arena, &next, ERROR_IGNORED) != STATUS_OK) {
         return status;
     }
-    return error_hint(err, "to restore the data and keep the present configuration, add --diskonly");
+    return error_offer(err, OPTION_DISK_ONLY, "to restore the data and keep the present configuration, add {}");
 }
 
 static int check_request(struct sql *sql, void *ud, struct error *err)

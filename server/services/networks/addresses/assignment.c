@@ -3,6 +3,7 @@
 
 #include "failover_addresses.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/base/rehearsal.h"
@@ -208,8 +209,9 @@ static int check_overlay(struct sql *sql, int64_t project, const struct candidat
     }
     refuse(one->text, arena_printf(arena, "needs an overlay with %s that the project may use", one->keys->address),
            err);
-    return error_hint(err, "create one with \"covey network create NAME bridge.mode=overlay\" and give it to the "
-                           "project, or open the ports of a bridge with \"covey network forward\"");
+    error_hint_shell(err,
+                     "create one[ with \"covey network create NAME bridge.mode=overlay\"] and give it to the project");
+    return error_hint_shell(err, ", or open the ports of a bridge[ with \"covey network forward\"]");
 }
 
 static int check_removed(struct sql *sql, const char *before, const char *after, struct arena *arena, struct error *err)

@@ -4,6 +4,7 @@
 #include "instance_ports.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "proxy_ports.h"
 #include "server/cluster/members.h"
 #include "server/core/base/restrictions.h"
@@ -354,7 +355,7 @@ int proxy_tenants_check_subnet(struct sql *sql, const struct subnet *before, con
         if (is_restricted) {
             error_set(err, STATUS_INVALID_ARGUMENT, "Address %s is used by a proxy device of a restricted project",
                       proxy->listen.host);
-            return error_hint(err, "\"covey list --all-projects\" shows the ports of all instances");
+            return error_hint_shell(err, "\"covey list --all-projects\" shows the ports of all instances");
         }
     }
     return STATUS_OK;

@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "proto/core/url.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/project.h"
 #include "server/core/events/events.h"
 #include "server/model/networks/named_targets.h"
@@ -277,7 +278,7 @@ int targets_bind(struct sql *sql, const struct stored_network *network, const ch
         error_set(err, STATUS_INVALID_ARGUMENT,
                   "Invalid target address \"%.130s\": only an overlay or an OVN network can name an instance",
                   json_text(json_array_get(named, 0), "target_address"));
-        return error_hint(err, "use its address, which \"covey list\" shows");
+        return error_hint_shell(err, "use its address[, which \"covey list\" shows]");
     }
     if (bind_new_names(sql, &found.items[0], named, &arena, err) != STATUS_OK) {
         return (int)err->code;
