@@ -6,6 +6,7 @@
 #include "server/agent/system/tcp_probe.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/keys.h"
+#include "server/model/advice.h"
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -291,8 +292,8 @@ static void report_conditions(const struct view *view)
             .member = member->id,
             .cause = arena_printf(&arena, "%s, although %s is running. Its instances cannot be managed.", text,
                                   member->name),
-            .fix = arena_printf(&arena, "Open TCP port %s in the firewall of %s, and check that %s has this address.",
-                                strrchr(member->address, ':') + 1, member->name, member->name)};
+            .advice = advise(&arena, "Open TCP port %s in the firewall of %s, and check that %s has this address.",
+                             strrchr(member->address, ':') + 1, member->name, member->name)};
     }
     if (count > 0 || reach.has_conditions) {
         conditions_replace(WARNING_MEMBER_UNREACHABLE, true, list, count);

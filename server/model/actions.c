@@ -1,4 +1,4 @@
-/* See actions.h. tests/cluster/ha/actions.py reads the table, and needs a case for each type that changes something. */
+/* See actions.h. tests/cluster/ha/action_types.py reads the table, and needs a case for each type that changes something. */
 #include "actions.h"
 
 #include "proto/core/cleanup.h"
@@ -7,7 +7,7 @@
 #include <stdcountof.h>
 #include <string.h>
 
-enum effect { CHANGES, SHOWS };
+enum effect { CHANGES, SHOWS, OPENS_EDITOR };
 
 /* In `usage`, {FIELD} is a field of the action, and [FIELD] is left out if it is NULL. {object} is an instance or
  * POOL/VOLUME. The settings, --project, --target and the flags follow, unless {flags} places the flags earlier. */
@@ -15,9 +15,10 @@ static const struct {
     const char *command, *usage;
     enum effect effect;
 } types[ACTION_TYPE_END] = {
+    [ACTION_ACKNOWLEDGE] = {"warning ack", "{name}", CHANGES},
     [ACTION_ACME_RENEW] = {"acme renew", "", CHANGES},
-    [ACTION_ACME_SHOW] = {"acme show", "", SHOWS},
     [ACTION_ADMIN_RECOVER] = {"admin recover", "", CHANGES},
+    [ACTION_ADMIN_RESCUE] = {"admin cluster rescue", "", CHANGES},
     [ACTION_ALERT_SET] = {"alert set", "[name]", CHANGES},
     [ACTION_ALERT_TEST] = {"alert test", "[name]", CHANGES},
     [ACTION_BACKUP_CONFIRM] = {"backup confirm", "", CHANGES},
@@ -26,29 +27,41 @@ static const struct {
     [ACTION_BACKUP_PRUNE] = {"backup prune", "{backup_target}", CHANGES},
     [ACTION_BACKUP_REHEARSE] = {"backup rehearse", "{backup_target} [object]", CHANGES},
     [ACTION_BACKUP_RESTORE] = {"backup restore", "{backup_target} [object]", CHANGES},
+    [ACTION_BACKUP_TARGET_ADD] = {"backup target add", "[backup_target]", CHANGES},
+    [ACTION_BACKUP_TARGET_EDIT] = {"backup target edit", "{backup_target}", CHANGES},
     [ACTION_BACKUP_VERIFY] = {"backup verify", "{backup_target} [object]", CHANGES},
+    [ACTION_CEPH_ADD] = {"ceph add", "{member}=DISK", CHANGES},
+    [ACTION_CEPH_ADD_CEPHFS] = {"ceph add-cephfs", "", CHANGES},
     [ACTION_CEPH_REMOVE] = {"ceph remove", "{name}", CHANGES},
     [ACTION_CEPH_REMOVE_HOST] = {"ceph remove-host", "{member}", CHANGES},
+    [ACTION_CEPH_REPLACE] = {"ceph replace", "{name} NEW-DISK", CHANGES},
     [ACTION_CEPH_STATUS] = {"ceph status", "", SHOWS},
     [ACTION_CLUSTER_EVACUATE] = {"cluster evacuate", "{member}", CHANGES},
     [ACTION_CLUSTER_FORM] = {"cluster form", "", CHANGES},
     [ACTION_CLUSTER_GIVE_UP] = {"cluster give-up", "{member} {object}", CHANGES},
     [ACTION_CLUSTER_REBOOT] = {"cluster reboot", "[member]", CHANGES},
-    [ACTION_CLUSTER_REMOVE] = {"cluster remove", "{flags} {member}", CHANGES},
+    [ACTION_CLUSTER_REMOVE] = {"cluster remove", "{flags} [member]", CHANGES},
     [ACTION_CLUSTER_RESTORE] = {"cluster restore", "{member}", CHANGES},
     [ACTION_CLUSTER_RESUME_FAILOVER] = {"cluster resume-failover", "{member}", CHANGES},
     [ACTION_CLUSTER_UPDATE_CERTIFICATE] = {"cluster update-certificate", "", CHANGES},
     [ACTION_CLUSTER_WHAT_IF] = {"cluster what-if", "{member}", SHOWS},
+    [ACTION_CONFIG_DEVICE_ADD] = {"config device add", "{instance} {part} none", CHANGES},
+    [ACTION_CONFIG_DEVICE_OVERRIDE] = {"config device override", "{instance} {part}", CHANGES},
+    [ACTION_CONFIG_DEVICE_REMOVE] = {"config device remove", "{instance} {part}", CHANGES},
     [ACTION_CONFIG_DEVICE_SET] = {"config device set", "{instance} {part}", CHANGES},
+    [ACTION_CONFIG_EDIT] = {"config edit", "{instance}", OPENS_EDITOR},
     [ACTION_CONFIG_SET] = {"config set", "[instance]", CHANGES},
     [ACTION_CONFIG_SHOW] = {"config show", "[instance]", SHOWS},
+    [ACTION_CONFIG_UNSET] = {"config unset", "[instance] {part}", CHANGES},
     [ACTION_CONSOLE] = {"console", "{instance}", SHOWS},
     [ACTION_DELETE] = {"delete", "{instance}[/name]", CHANGES},
     [ACTION_DOCTOR] = {"doctor", "", SHOWS},
     [ACTION_EXPORT] = {"export", "{instance} {instance}.tar.gz", SHOWS},
     [ACTION_FILE_PULL] = {"file pull", "{instance}/PATH .", SHOWS},
+    [ACTION_FORWARD_EDIT] = {"network forward edit", "{name} {part}", OPENS_EDITOR},
     [ACTION_IMAGE_DELETE] = {"image delete", "{name}", CHANGES},
     [ACTION_INFO] = {"info", "[instance]", SHOWS},
+    [ACTION_LOAD_BALANCER_EDIT] = {"network load-balancer edit", "{name} {part}", OPENS_EDITOR},
     [ACTION_LOAD_BALANCER_INFO] = {"network load-balancer info", "{name} {part}", SHOWS},
     [ACTION_LOAD_BALANCER_LIST] = {"network load-balancer list", "{name}", SHOWS},
     [ACTION_LOGS] = {"logs", "{instance}", SHOWS},
@@ -56,29 +69,41 @@ static const struct {
     [ACTION_NETWORK_DELETE] = {"network delete", "{name}", CHANGES},
     [ACTION_NETWORK_SET] = {"network set", "{name}", CHANGES},
     [ACTION_NETWORK_SHOW] = {"network show", "{name}", SHOWS},
+    [ACTION_NETWORK_UNSET] = {"network unset", "{name} {part}", CHANGES},
     [ACTION_OPERATION_DELETE] = {"operation delete", "{name}", CHANGES},
     [ACTION_OPERATION_LIST] = {"operation list", "", SHOWS},
+    [ACTION_PROFILE_EDIT] = {"profile edit", "{name}", OPENS_EDITOR},
+    [ACTION_PROFILE_SET] = {"profile set", "{name}", CHANGES},
+    [ACTION_PROFILE_UNSET] = {"profile unset", "{name} {part}", CHANGES},
     [ACTION_PROJECT_SET] = {"project set", "{name}", CHANGES},
     [ACTION_PROTECT] = {"protect", "[instance]", CHANGES},
+    [ACTION_REPLICA_LIST] = {"replica list", "", SHOWS},
     [ACTION_REPLICA_PROMOTE] = {"replica promote", "{instance}", CHANGES},
-    [ACTION_REPLICA_UPDATE] = {"replica update", "{instance}", CHANGES},
+    [ACTION_REPLICA_UPDATE] = {"replica update", "{flags} {instance}", CHANGES},
     [ACTION_REPLICA_VERIFY] = {"replica verify", "{instance}", CHANGES},
     [ACTION_RESTART] = {"restart", "{instance}", CHANGES},
+    [ACTION_SNAPSHOT_RESTORE] = {"snapshot restore", "{instance} {name}", CHANGES},
     [ACTION_START] = {"start", "{instance}", CHANGES},
-    [ACTION_STOP] = {"stop", "{instance}", CHANGES},
+    [ACTION_STATUS] = {"status", "", SHOWS},
+    [ACTION_STOP] = {"stop", "{flags} {instance}", CHANGES},
     [ACTION_STORAGE_CREATE] = {"storage create", "{pool} DRIVER", CHANGES},
     [ACTION_STORAGE_DELETE] = {"storage delete", "{pool}", CHANGES},
     [ACTION_STORAGE_INFO] = {"storage info", "{pool}", SHOWS},
     [ACTION_STORAGE_LIST] = {"storage list", "", SHOWS},
     [ACTION_STORAGE_SET] = {"storage set", "{pool}", CHANGES},
     [ACTION_STORAGE_SHOW] = {"storage show", "{pool}", SHOWS},
+    [ACTION_TRUST_REMOVE] = {"config trust remove", "{name}", CHANGES},
+    [ACTION_UNEXPOSE] = {"unexpose", "{instance}", CHANGES},
+    [ACTION_UNPAUSE] = {"resume", "{instance}", CHANGES},
     [ACTION_VOLUME_DELETE] = {"storage volume delete", "{pool} {volume}[/name]", CHANGES},
     [ACTION_VOLUME_EXPORT] = {"storage volume export", "{pool} {volume} {volume}.tar.gz", SHOWS},
     [ACTION_VOLUME_FILE_PULL] = {"storage volume file pull", "{pool} {volume}/PATH .", SHOWS},
-    [ACTION_WARNING_ACK] = {"warning ack", "{name}", CHANGES},
+    [ACTION_VOLUME_RESTORE] = {"storage volume restore", "{pool} {volume} {name}", CHANGES},
     [ACTION_WARNING_DELETE] = {"warning delete", "{name}", CHANGES},
     [ACTION_WARNING_LIST] = {"warning list", "-c omF", SHOWS},
     [ACTION_ZONE_RECORD_DELETE] = {"network zone record delete", "{name} {part}", CHANGES},
+    [ACTION_ZONE_RECORD_EDIT] = {"network zone record edit", "{name} {part}", OPENS_EDITOR},
+    [ACTION_ZONE_RECORD_LIST] = {"network zone record list", "{name}", SHOWS},
 };
 
 const char *shell_word(const char *text, struct arena *arena)
@@ -120,7 +145,11 @@ static const char *flag_words(const char *flags, struct arena *arena)
 {
     const char *words = "";
     for (const char *flag = next_word(&flags, arena); flag != NULL; flag = next_word(&flags, arena)) {
-        words = arena_printf(arena, "%s%s--%s", words, *words != '\0' ? " " : "", shell_word(flag, arena));
+        const size_t length = strcspn(flag, "=");
+        words = arena_printf(arena, "%s%s--%.*s", words, *words != '\0' ? " " : "", (int)length, flag);
+        if (flag[length] != '\0') {
+            words = arena_printf(arena, "%s %s", words, shell_word(flag + length + 1, arena));
+        }
     }
     return words;
 }
@@ -135,7 +164,7 @@ static const char *field_word(const struct advised_action *action, const char *f
                   {"member", action->member, "MEMBER"},
                   {"backup_target", action->backup_target, "TARGET"},
                   {"name", action->name, "NAME"},
-                  {"part", action->part, "NAME"}};
+                  {"part", action->part, "PART"}};
     for (size_t i = 0; i < countof(fields); i++) {
         if (str_eq(fields[i].field, field)) {
             return word_for(fields[i].value, fields[i].placeholder, arena);
@@ -183,7 +212,7 @@ char *action_command_line(const struct advised_action *action, struct arena *are
     }
     for (size_t i = 0; i < ACTION_SETTINGS_MAX && action->config[i].key != NULL; i++) {
         const struct action_setting *one = &action->config[i];
-        buf_printf(&line, " %s=%s", shell_word(one->key, arena),
+        buf_printf(&line, " %s=%s", word_for(one->key, "KEY", arena),
                    one->placeholder != NULL ? one->placeholder : word_for(one->value, "", arena));
     }
     if (action->member != NULL && strstr(usage, "member") == NULL) {
@@ -220,7 +249,7 @@ Covey__V1__AdvisedAction *action_message(const struct advised_action *action, st
         out->flags = arena_grow(arena, out->flags, out->n_flags, sizeof(void *));
         out->flags[out->n_flags++] = flag;
     }
-    for (size_t i = 0; i < ACTION_SETTINGS_MAX && action->config[i].key != NULL; i++) {
+    for (size_t i = 0; i < ACTION_SETTINGS_MAX && !str_empty(action->config[i].key); i++) {
         Covey__V1__AdvisedAction__ConfigEntry *entry = arena_alloc(arena, sizeof *entry);
         covey__v1__advised_action__config_entry__init(entry);
         entry->key = copy(action->config[i].key, arena);

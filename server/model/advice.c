@@ -31,14 +31,14 @@ static void insert_advice(Advice *out, struct buf *text, const Advice *other, st
         if (text->len > 0 && text->data[text->len - 1] == ' ') {
             text->data[--text->len] = '\0';
         }
-    } else {
-        buf_puts(text, other->text);
     }
-    if (other != NULL) {
-        out->last_resort = join_sentences(out->last_resort, other->last_resort, arena);
-        for (size_t i = 0; i < other->n_actions; i++) {
-            add_action(out, other->actions[i], arena);
-        }
+    if (other == NULL) {
+        return;
+    }
+    buf_puts(text, other->text);
+    out->last_resort = join_sentences(out->last_resort, other->last_resort, arena);
+    for (size_t i = 0; i < other->n_actions; i++) {
+        add_action(out, other->actions[i], arena);
     }
 }
 
@@ -107,12 +107,22 @@ Advice *advise_action(const struct advised_action *action, struct arena *arena)
     return advice;
 }
 
+Advice *advice_join(const Advice *list, const char *separator, const Advice *item, struct arena *arena)
+{
+    bool is_listed = list != NULL && item->n_actions == 0 && strstr(list->text, item->text) != NULL;
+    for (size_t i = 0; list != NULL && item->n_actions > 0 && i < list->n_actions; i++) {
+        is_listed = is_listed || str_eq(list->actions[i]->command_line, item->actions[0]->command_line);
+    }
+    return is_listed ? advise(arena, "%p", list) : advise(arena, "%p%s%p", list, list != NULL ? separator : "", item);
+}
+
 char *advice_text(const Advice *advice, struct arena *arena)
 {
     if (advice == NULL) {
         return "";
     }
-    const char *last = *advice->last_resort != '\0' ? arena_printf(arena, "Last resort: %s", advice->last_resort) : "";
+    const char *last =
+        *advice->last_resort != '\0' ? arena_printf(arena, LAST_RESORT_LABEL "%s", advice->last_resort) : "";
     return join_sentences(advice->text, last, arena);
 }
 

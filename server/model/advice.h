@@ -13,6 +13,9 @@
 
 typedef Covey__V1__Advice Advice;
 
+/* How a text for people introduces a last resort. */
+#define LAST_RESORT_LABEL "Last resort: "
+
 /* The format takes only %s, %d, %zu, and %p for an Advice *. That inserts the text of the other advice, and adopts its
  * actions and its last resort. The result copies the strings, and borrows the actions. */
 Advice *advise(struct arena *arena, const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -26,6 +29,9 @@ Advice *advise_action(const struct advised_action *action, struct arena *arena);
 /* A string literal without a command. It needs no arena. */
 #define PLAIN_ADVICE(literal)                                                                                          \
     (&(static Advice){PROTOBUF_C_MESSAGE_INIT(&covey__v1__advice__descriptor), .text = "" literal, .last_resort = ""})
+
+/* Appends the item to a list, which may be NULL, unless the list has it already. */
+Advice *advice_join(const Advice *list, const char *separator, const Advice *item, struct arena *arena);
 
 /* The whole advice as one text, such as Problem.fix. */
 char *advice_text(const Advice *advice, struct arena *arena);

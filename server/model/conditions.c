@@ -2,26 +2,33 @@
 #include "conditions.h"
 
 #include "proto/core/url.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
+#include "server/model/culprits.h"
 #include <stdcountof.h>
 #include <string.h>
 
-#define POOL_SPACE_FIX                                                                                                 \
-    "See what uses the pool with \"covey storage info {name}{target}\". If the pool is in a loop file, enlarge it "    \
-    "with \"covey storage set {name} size=SIZE{target}\". Otherwise enlarge its disk, or move instances to another "   \
-    "pool. " CONDITION_LAST_RESORT                                                                                     \
-    "Delete instances, snapshots or images that you no longer need. Their data is then gone."
+#define ACTIONS(...) ((const struct advised_action[]){__VA_ARGS__})
+/* The fields of an action may be one of the variables that resolve() knows. */
+#define OWN_INSTANCE .project = "{project}", .instance = "{name}"
+#define OWN_DATA .project = "{project}", .instance = "{instance}", .pool = "{pool}", .volume = "{volume}"
+#define OWN_NETWORK .project = "{project}", .name = "{name}"
+#define OWN_POOL .pool = "{name}", .member = "{target}"
+
+#define POOL_SPACE_ADVICE                                                                                              \
+    .fix = "See what uses the pool with {}. Enlarge its disk, or move instances to another pool.",                     \
+    .last_resort = "Delete instances, snapshots or images that you no longer need. Their data is then gone.",          \
+    .actions = ACTIONS({ACTION_STORAGE_INFO, OWN_POOL})
 
 static const struct condition_kind kinds[WARNING_KIND_END] = {
-    [WARNING_OFFLINE_MEMBER] = {.check = "member",
-                                .name = "Offline cluster member",
-                                .fix = "Bring {member} back: check its power and its network, and run \"systemctl "
-                                       "status covey\" there. " CONDITION_LAST_RESORT
-                                       "If the host is lost for good, switch it off, and run "
-                                       "\"covey cluster remove --force --host-is-off {member}\". "
-                                       "That deletes the instances and volumes that exist only there.",
-                                .severity = WARNING_LOW,
-                                .names_object = true},
+    [WARNING_OFFLINE_MEMBER] =
+        {.check = "member",
+         .name = "Offline cluster member",
+         .fix = "Bring {member} back: check its power and its network, and run \"systemctl status covey\" there.",
+         .last_resort = "If the host is lost for good, switch it off, and run {}. That deletes the instances and "
+                        "volumes that exist only there.",
+         .actions = ACTIONS({ACTION_CLUSTER_REMOVE, .member = "{member}", .flags = "force host-is-off"}),
+         .severity = WARNING_LOW,
+         .names_object = true},
     [WARNING_MEMBER_UNREACHABLE] = {.check = "member-unreachable",
                                     .name = "Cluster member cannot be reached",
                                     .fix = "Open the port of the cluster address in the firewall of {member}, and in "
@@ -37,7 +44,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_AUTOSTART] = {.check = "autostart",
                            .name = "Failed to autostart instance",
                            .fix = "Correct the reported error. If a pool, interface or device was missing, the "
-                                  "instance then starts automatically. Otherwise run \"covey start {object}\".",
+                                  "instance then starts automatically. Otherwise run {}.",
+                           .actions = ACTIONS({ACTION_START, OWN_INSTANCE}),
                            .severity = WARNING_MODERATE},
     [WARNING_NETWORK_UNAVAILABLE] =
         {.check = "network",
@@ -48,77 +56,87 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNAVAILABLE] =
         {.check = "pool-unavailable",
          .name = "Storage pool unavailable",
-         .fix = "Attach and mount the source that \"covey storage show {name}{target}\" "
-                "names. If it is there, remove the cause that the description gives. " CONDITION_LAST_RESORT
-                "If the disk of a local pool is lost for good, run \"covey storage create {name} DRIVER "
-                "source=NEW-DISK{target} --recreate\". The instances and volumes that were on it must then be restored "
-                "from their copies.",
+         .fix =
+             "Attach and mount the source that {} names. If it is there, remove the cause that the description gives.",
+         .last_resort = "If the disk of a local pool is lost for good, run {}. The instances and volumes that were on "
+                        "it must then be restored from their copies.",
+         .actions = ACTIONS({ACTION_STORAGE_SHOW, OWN_POOL}, {ACTION_STORAGE_CREATE, OWN_POOL, .flags = "recreate",
+                                                              .config = {{"source", .placeholder = "NEW-DISK"}}}),
          .severity = WARNING_HIGH,
          .periodic = true},
-    [WARNING_ADDRESS_UNAVAILABLE] =
-        {.check = "address",
-         .name = "Address unavailable",
-         .fix = "Give the host that address, and free the port. If it is the address for clients, you can also choose "
-                "another one with \"covey config set core.https_address=ADDRESS{target}\".",
-         .severity = WARNING_HIGH},
+    [WARNING_ADDRESS_UNAVAILABLE] = {.check = "address",
+                                     .name = "Address unavailable",
+                                     .fix = "Give the host that address, and free the port. If it is the address for "
+                                            "clients, you can also choose another one with {}.",
+                                     .actions = ACTIONS({ACTION_CONFIG_SET, .member = "{target}",
+                                                         .config = {{"core.https_address", .placeholder = "ADDRESS"}}}),
+                                     .severity = WARNING_HIGH},
     [WARNING_REPLICAS_MISSING] = {.check = "replica-missing",
                                   .name = "Instance lacks replicas",
-                                  .fix = "Correct the reported error, and run \"covey replica update {object}\".",
+                                  .fix = "Correct the reported error, and run {}.",
+                                  .actions = ACTIONS({ACTION_REPLICA_UPDATE, OWN_INSTANCE}),
                                   .severity = WARNING_MODERATE,
                                   .names_object = true},
-    [WARNING_REPLICA_STARTED] =
-        {.check = "failover",
-         .name = "Instance was started from a replica",
-         .fix = "Check that {name} has the data that you need. To close this report, run \"covey warning ack {uuid}\".",
-         .severity = WARNING_MODERATE,
-         .names_object = true,
-         .event = true},
-    [WARNING_LOST_COPY] = {.check = "lost-copy",
-                           .name = "Old copy remains after a failover",
-                           .fix = "Copy the files that you need from {name}. This report ends when you delete that "
-                                  "instance. " CONDITION_LAST_RESORT
-                                  "When you need nothing more from {name}, run \"covey delete {object}\". That deletes "
-                                  "its files, snapshots and backups, but not its custom volumes.",
-                           .severity = WARNING_LOW,
-                           .periodic = true},
+    [WARNING_REPLICA_STARTED] = {.check = "failover",
+                                 .name = "Instance was started from a replica",
+                                 .fix = "Check that {name} has the data that you need. To close this report, run {}.",
+                                 .actions = ACTIONS({ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
+                                 .severity = WARNING_MODERATE,
+                                 .names_object = true,
+                                 .event = true},
+    [WARNING_LOST_COPY] =
+        {.check = "lost-copy",
+         .name = "Old copy remains after a failover",
+         .fix = "Copy the files that you need from {name}. This report ends when you delete that instance.",
+         .last_resort = "When you need nothing more from {name}, run {}. That deletes its files, snapshots and "
+                        "backups, but not its custom volumes.",
+         .actions = ACTIONS({ACTION_DELETE, OWN_INSTANCE}),
+         .severity = WARNING_LOW,
+         .periodic = true},
     [WARNING_UNLISTED_DATA] =
         {.check = "unlisted-data",
          .name = "Data is newer than the recovered database",
-         .fix =
-             "Run \"covey admin recover\", which continues with the newer data, and keeps the older as a copy with "
-             "the suffix -lost. " CONDITION_LAST_RESORT "To continue with the older data instead, run \"covey warning "
-             "delete {uuid}\". The newer data then stays on disk until you recover it as a copy, and delete that.",
+         .fix = "Run {}, which continues with the newer data, and keeps the older as a copy with the suffix -lost.",
+         .last_resort = "To continue with the older data instead, run {}. The newer data then stays on disk until you "
+                        "recover it as a copy, and delete that.",
+         .actions = ACTIONS({ACTION_ADMIN_RECOVER}, {ACTION_WARNING_DELETE, .name = "{uuid}"}),
          .severity = WARNING_HIGH,
          .names_object = true},
     [WARNING_JOB_BLOCKS] = {.check = "job",
                             .name = "Automatic work is blocked",
-                            .fix = "That work cannot be cancelled. To see what it waits for, run "
-                                   "\"covey operation list --all-projects\".",
+                            .fix = "That work cannot be cancelled. To see what it waits for, run {}.",
+                            .actions = ACTIONS({ACTION_OPERATION_LIST, .flags = "all-projects"}),
                             .next = "covey goes on with the other instances.",
                             .severity = WARNING_MODERATE},
     [WARNING_IMAGES_LOST] = {.check = "images-lost",
                              .name = "Image files of a member were lost",
-                             .fix = "Import the images that no other member has, and run \"covey warning ack {uuid}\".",
+                             .fix = "Import the images that no other member has, and run {}.",
+                             .actions = ACTIONS({ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
                              .severity = WARNING_MODERATE,
                              .event = true},
     [WARNING_BACKUPS_LOST] = {.check = "backups-lost",
                               .name = "Backups of a member were lost",
-                              .fix = "Create new backups, and run \"covey warning ack {uuid}\".",
+                              .fix = "Create new backups, and run {}.",
+                              .actions = ACTIONS({ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
                               .severity = WARNING_HIGH,
                               .event = true},
     [WARNING_DISK_LOST] = {.check = "disk-lost",
                            .name = "Data was lost with a disk",
-                           .fix = "\"covey storage info {name}{target}\" lists what the pool has. If an instance has "
-                                  "a replica and has not failed over, first run \"covey replica promote NAME\", "
-                                  "because a replica can be newer than any backup. Bring each other lost "
-                                  "instance or volume back with \"covey backup restore TARGET NAME "
-                                  "--in-place\", or delete it. Then run \"covey warning ack {uuid}\".",
+                           .fix = "{} lists what the pool has. If an instance has a replica and has not failed over, "
+                                  "first run {}, because a replica can be newer than any backup. Bring each other lost "
+                                  "instance or volume back with {}, or delete it. Then run {}.",
+                           .actions = ACTIONS({ACTION_STORAGE_INFO, OWN_POOL},
+                                              {ACTION_REPLICA_PROMOTE, .instance = READER_CHOOSES},
+                                              {ACTION_BACKUP_RESTORE, .backup_target = READER_CHOOSES,
+                                               .instance = READER_CHOOSES, .flags = "in-place"},
+                                              {ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
                            .severity = WARNING_HIGH,
                            .event = true},
     [WARNING_SILENT_CHANGE] = {.check = "silent-change",
                                .name = "Files have changed without a recorded write",
                                .fix = "Check the named files and the disks of their storage pool. Restore a damaged "
-                                      "file from an earlier backup. Then run \"covey warning ack {uuid}\".",
+                                      "file from an earlier backup. Then run {}.",
+                               .actions = ACTIONS({ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
                                .severity = WARNING_HIGH,
                                .names_object = true,
                                .event = true},
@@ -128,43 +146,46 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                        .severity = WARNING_HIGH},
     [WARNING_ACME] = {.check = "acme",
                       .name = "ACME certificate was not obtained",
-                      .fix =
-                          "Correct the reported error, and run \"covey acme renew\" to order the certificate at once.",
+                      .fix = "Correct the reported error, and run {} to order the certificate at once.",
+                      .actions = ACTIONS({ACTION_ACME_RENEW}),
                       .severity = WARNING_HIGH,
                       .periodic = true},
-    [WARNING_ALERT_RECEIVER] =
-        {.check = "alerts",
-         .name = "Alerts are not delivered",
-         .fix = "Run \"covey alert test\" to see the receiver's response, and correct the receiver or its settings.",
-         .next = "covey keeps the messages, and tries again.",
-         .severity = WARNING_HIGH,
-         .names_object = true,
-         .periodic = true},
+    [WARNING_ALERT_RECEIVER] = {.check = "alerts",
+                                .name = "Alerts are not delivered",
+                                .fix =
+                                    "Run {} to see the receiver's response, and correct the receiver or its settings.",
+                                .actions = ACTIONS({ACTION_ALERT_TEST}),
+                                .next = "covey keeps the messages, and tries again.",
+                                .severity = WARNING_HIGH,
+                                .names_object = true,
+                                .periodic = true},
     [WARNING_BACKUP_LATE] = {.check = "backup",
                              .name = "Scheduled backup is late or has failed",
-                             .fix = "Correct the reported error. To have a backup before the next scheduled one, run "
-                                    "\"covey backup create TARGET NAME\".",
+                             .fix =
+                                 "Correct the reported error. To have a backup before the next scheduled one, run {}.",
+                             .actions = ACTIONS({ACTION_BACKUP_CREATE, .backup_target = READER_CHOOSES, OWN_DATA}),
                              .severity = WARNING_HIGH,
                              .periodic = true},
     [WARNING_BACKUP_FUTURE] =
         {.check = "backup-clock",
          .name = "A backup is dated in the future",
-         .fix = "Correct the leader's clock. If the clock is right, create a new backup. " CONDITION_LAST_RESORT
-                "Once the new backup exists, delete those that \"covey backup list\" marks as future. Their data is "
-                "then gone.",
+         .fix = "Correct the leader's clock. If the clock is right, create a new backup.",
+         .last_resort = "Once the new backup exists, delete those that {} marks as future. Their data is then gone.",
+         .actions = ACTIONS({ACTION_BACKUP_LIST}),
          .severity = WARNING_MODERATE,
          .periodic = true},
-    [WARNING_BACKUP_EMPTIED] = {.check = "backup-emptied",
-                                .name = "Data has disappeared since an earlier backup",
-                                .fix = "If the data is needed, bring it back from the named backup; the next backup "
-                                       "with contents ends this report. If it was removed "
-                                       "on purpose, set protection.keep_last_contents=false. " CONDITION_LAST_RESORT
-                                       "Delete the named backup, which is the last one that has the data.",
-                                .severity = WARNING_HIGH,
-                                .periodic = true},
+    [WARNING_BACKUP_EMPTIED] =
+        {.check = "backup-emptied",
+         .name = "Data has disappeared since an earlier backup",
+         .fix = "If the data is needed, bring it back from the named backup; the next backup with contents ends this "
+                "report. If it was removed on purpose, set protection.keep_last_contents=false.",
+         .last_resort = "Delete the named backup, which is the last one that has the data.",
+         .severity = WARNING_HIGH,
+         .periodic = true},
     [WARNING_BACKUP_FLAWED] = {.check = "backup-flawed",
                                .name = "The last backup is inconsistent or incomplete",
-                               .fix = "Remove the reported cause, and run \"covey backup create TARGET NAME\".",
+                               .fix = "Remove the reported cause, and run {}.",
+                               .actions = ACTIONS({ACTION_BACKUP_CREATE, .backup_target = READER_CHOOSES, OWN_DATA}),
                                .severity = WARNING_HIGH,
                                .periodic = true},
     [WARNING_BACKUP_PLAIN] = {.check = "backup-unencrypted",
@@ -174,13 +195,14 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                               .periodic = true},
     [WARNING_REPLICA_EMPTIED] = {.check = "replica-emptied",
                                  .name = "Replicated data was emptied",
-                                 .fix = "If the data is needed, restore the named snapshot. " CONDITION_LAST_RESORT
-                                        "Delete the snapshot, which has the last replicated contents.",
+                                 .fix = "If the data is needed, restore the named snapshot.",
+                                 .last_resort = "Delete the snapshot, which has the last replicated contents.",
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_REPLICA_UNVERIFIED] = {.check = "replica-unverified",
                                     .name = "Replica verification has failed",
-                                    .fix = "Correct the reported error, and run \"covey replica verify {object}\".",
+                                    .fix = "Correct the reported error, and run {}.",
+                                    .actions = ACTIONS({ACTION_REPLICA_VERIFY, OWN_INSTANCE}),
                                     .severity = WARNING_MODERATE,
                                     .names_object = true},
     [WARNING_SCHEDULE_NEVER_FIRES] = {.check = "schedule-never-fires",
@@ -191,20 +213,21 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                       .periodic = true},
     [WARNING_BACKUP_DAMAGED] = {.check = "backup-damage",
                                 .name = "Backups are damaged",
-                                .fix =
-                                    "Check the target's storage, create new backups, and run \"covey backup verify "
-                                    "TARGET\". " CONDITION_LAST_RESORT
+                                .fix = "Check the target's storage, create new backups, and run {}.",
+                                .last_resort =
                                     "Delete the backups that remain damaged. Their undamaged files are then gone too.",
+                                .actions = ACTIONS({ACTION_BACKUP_VERIFY, .backup_target = READER_CHOOSES}),
                                 .severity = WARNING_HIGH,
                                 .names_object = true,
                                 .periodic = true},
-    [WARNING_BACKUP_MAINTENANCE] =
-        {.check = "backup-maintenance",
-         .name = "Verification or pruning of backups is overdue or has failed",
-         .fix = "Correct the reported error, and run \"covey backup verify TARGET\" or \"covey backup prune TARGET\".",
-         .severity = WARNING_MODERATE,
-         .names_object = true,
-         .periodic = true},
+    [WARNING_BACKUP_MAINTENANCE] = {.check = "backup-maintenance",
+                                    .name = "Verification or pruning of backups is overdue or has failed",
+                                    .fix = "Correct the reported error, and run {} or {}.",
+                                    .actions = ACTIONS({ACTION_BACKUP_VERIFY, .backup_target = READER_CHOOSES},
+                                                       {ACTION_BACKUP_PRUNE, .backup_target = READER_CHOOSES}),
+                                    .severity = WARNING_MODERATE,
+                                    .names_object = true,
+                                    .periodic = true},
     [WARNING_SCHEDULE] =
         {.check = "schedule",
          .name = "Scheduled work has failed",
@@ -213,12 +236,14 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_MODERATE},
     [WARNING_BACKUP_REHEARSAL] = {.check = "rehearsal",
                                   .name = "Rehearsal of a backup has failed",
-                                  .fix =
-                                      "Correct the reported error, and run \"covey backup rehearse TARGET {object}\".",
+                                  .fix = "Correct the reported error, and run {}.",
+                                  .actions =
+                                      ACTIONS({ACTION_BACKUP_REHEARSE, .backup_target = READER_CHOOSES, OWN_INSTANCE}),
                                   .severity = WARNING_HIGH},
     [WARNING_RESTORE_UNCONFIRMED] = {.check = "restore-unconfirmed",
                                      .name = "Restore from backups is not confirmed",
-                                     .fix = "Make sure that the old cluster is off, and run \"covey backup confirm\".",
+                                     .fix = "Make sure that the old cluster is off, and run {}.",
+                                     .actions = ACTIONS({ACTION_BACKUP_CONFIRM}),
                                      .severity = WARNING_MODERATE,
                                      .periodic = true},
     [WARNING_STORED_VALUE] = {.check = "stored-value",
@@ -233,54 +258,64 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .periodic = true},
     [WARNING_PENDING_OPTION] = {.check = "pending-option",
                                 .name = "Option takes effect at the next start",
-                                .fix =
-                                    "Unset the option if it is not wanted. Otherwise run \"covey restart {object}\".",
+                                .fix = "Unset the option if it is not wanted. Otherwise run {}.",
+                                .actions = ACTIONS({ACTION_RESTART, OWN_INSTANCE}),
                                 .severity = WARNING_MODERATE,
                                 .periodic = true},
     [WARNING_OUTDATED_START] = {.check = "outdated-start",
                                 .name = "Restart needed after the upgrade",
-                                .fix = "Run \"covey restart {object}\".",
+                                .fix = "Run {}.",
+                                .actions = ACTIONS({ACTION_RESTART, OWN_INSTANCE}),
                                 .severity = WARNING_MODERATE,
                                 .periodic = true},
     [WARNING_INACTIVE_KEYS] = {.check = "inactive-keys",
                                .name = "Stored configuration is inactive",
                                .fix = "Set the keys again, or unset them.",
                                .severity = WARNING_MODERATE},
-    [WARNING_MAAS_UNREACHABLE] =
-        {.check = "maas",
-         .name = "Unable to connect to MAAS",
-         .fix = "Check the MAAS server. If a setting is wrong, correct it with \"covey config set maas.api.url=URL "
-                "maas.api.key=KEY\", or with \"covey config set maas.machine=NAME{target}\".",
-         .severity = WARNING_MODERATE},
+    [WARNING_MAAS_UNREACHABLE] = {.check = "maas",
+                                  .name = "Unable to connect to MAAS",
+                                  .fix =
+                                      "Check the MAAS server. If a setting is wrong, correct it with {}, or with {}.",
+                                  .actions =
+                                      ACTIONS({ACTION_CONFIG_SET, .config = {{"maas.api.url", .placeholder = "URL"},
+                                                                             {"maas.api.key", .placeholder = "KEY"}}},
+                                              {ACTION_CONFIG_SET, .member = "{target}",
+                                               .config = {{"maas.machine", .placeholder = "NAME"}}}),
+                                  .severity = WARNING_MODERATE},
     [WARNING_MAAS_DEVICE] = {.check = "maas-device",
                              .name = "MAAS refused a change of a device",
-                             .fix = "Remove the conflict in MAAS, or choose another subnet or address with \"covey "
-                                    "config device set {object} NIC KEY=VALUE\".",
+                             .fix = "Remove the conflict in MAAS, or choose another subnet or address with {}.",
+                             .actions = ACTIONS({ACTION_CONFIG_DEVICE_SET, OWN_INSTANCE, .part = READER_CHOOSES,
+                                                 .config = {{READER_CHOOSES, .placeholder = "VALUE"}}}),
                              .severity = WARNING_MODERATE},
     [WARNING_OVN_UNREACHABLE] =
         {.check = "ovn",
          .name = "Unable to connect to OVN",
-         .fix = "Start the northbound database, or correct its address with \"covey config set "
-                "network.ovn.northbound_connection=ADDRESS\". If the database has only one host and was created again, "
-                "repeat the installation's \"ovn-nbctl set-connection\" there.",
+         .fix = "Start the northbound database, or correct its address with {}. If the database has only one host and "
+                "was created again, repeat the installation's \"ovn-nbctl set-connection\" there.",
+         .actions =
+             ACTIONS({ACTION_CONFIG_SET, .config = {{"network.ovn.northbound_connection", .placeholder = "ADDRESS"}}}),
          .severity = WARNING_HIGH},
     [WARNING_BGP_UNAVAILABLE] = {.check = "bgp",
                                  .name = "BGP unavailable",
-                                 .fix = "Install the package bird2 on {member}, and check core.bgp_address with "
-                                        "\"covey config show{target}\".",
+                                 .fix = "Install the package bird2 on {member}, and check core.bgp_address with {}.",
+                                 .actions = ACTIONS({ACTION_CONFIG_SHOW, .member = "{target}"}),
                                  .severity = WARNING_HIGH},
     [WARNING_INSTANCE_NOT_RUNNING] = {.check = "instance",
                                       .name = "Instance should run but does not",
-                                      .fix = "Correct the reported error, and run \"covey start {object}\".",
+                                      .fix = "Correct the reported error, and run {}.",
+                                      .actions = ACTIONS({ACTION_START, OWN_INSTANCE}),
                                       .severity = WARNING_HIGH,
                                       .periodic = true},
     [WARNING_APPLICATION_UNHEALTHY] = {.check = "application",
                                        .name = "Application is unhealthy",
-                                       .fix = "Look for the cause with \"covey console {object} --show-log\".",
+                                       .fix = "Look for the cause with {}.",
+                                       .actions = ACTIONS({ACTION_CONSOLE, OWN_INSTANCE, .flags = "show-log"}),
                                        .severity = WARNING_HIGH},
     [WARNING_DEVICE] = {.check = "device",
                         .name = "Device is not applied",
-                        .fix = "Correct the reported error, and run \"covey restart {object}\".",
+                        .fix = "Correct the reported error, and run {}.",
+                        .actions = ACTIONS({ACTION_RESTART, OWN_INSTANCE}),
                         .severity = WARNING_HIGH},
     [WARNING_CHANGE_PENDING] = {.check = "change",
                                 .name = "Change is not in effect",
@@ -290,15 +325,18 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                 .periodic = true},
     [WARNING_GUEST_SETUP] = {.check = "guest",
                              .name = "Guest is not set up",
-                             .fix = "Correct the reported error, and run \"covey restart {object}\".",
+                             .fix = "Correct the reported error, and run {}.",
+                             .actions = ACTIONS({ACTION_RESTART, OWN_INSTANCE}),
                              .severity = WARNING_HIGH,
                              .periodic = true},
-    [WARNING_CRASH_CONSISTENT] = {.check = "crash-consistent",
-                                  .name = "Copies of a virtual machine are only crash-consistent",
-                                  .fix = "Run covey's agent or qemu-guest-agent in the guest, or repair that agent. To "
-                                         "accept such copies, run \"covey config set {object} agent.freeze=false\".",
-                                  .severity = WARNING_LOW,
-                                  .periodic = true},
+    [WARNING_CRASH_CONSISTENT] =
+        {.check = "crash-consistent",
+         .name = "Copies of a virtual machine are only crash-consistent",
+         .fix =
+             "Run covey's agent or qemu-guest-agent in the guest, or repair that agent. To accept such copies, run {}.",
+         .actions = ACTIONS({ACTION_CONFIG_SET, OWN_INSTANCE, .config = {{"agent.freeze", "false"}}}),
+         .severity = WARNING_LOW,
+         .periodic = true},
     [WARNING_NETWORK_RULES] =
         {.check = "network-rules",
          .name = "Network rules are not applied",
@@ -306,16 +344,18 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_HIGH},
     [WARNING_UPLINK] = {.check = "uplink",
                         .name = "OVN uplink is unavailable",
-                        .fix = "Restore the interface that \"covey network show {object}{target}\" names.",
+                        .fix = "Restore the interface that {} names.",
+                        .actions = ACTIONS({ACTION_NETWORK_SHOW, OWN_NETWORK, .member = "{target}"}),
                         .severity = WARNING_HIGH},
-    [WARNING_OVERLAY] =
-        {.check = "overlay",
-         .name = "Overlay passes no packets",
-         .fix = "Allow the overlay's UDP port between the members; \"covey network show {object}\" has its settings.",
-         .severity = WARNING_HIGH},
+    [WARNING_OVERLAY] = {.check = "overlay",
+                         .name = "Overlay passes no packets",
+                         .fix = "Allow the overlay's UDP port between the members; {} has its settings.",
+                         .actions = ACTIONS({ACTION_NETWORK_SHOW, OWN_NETWORK}),
+                         .severity = WARNING_HIGH},
     [WARNING_LAN] = {.check = "lan",
                      .name = "Member is not on the LAN",
-                     .fix = "Connect the bridge that \"covey network show {object}{target}\" names.",
+                     .fix = "Connect the bridge that {} names.",
+                     .actions = ACTIONS({ACTION_NETWORK_SHOW, OWN_NETWORK, .member = "{target}"}),
                      .severity = WARNING_HIGH},
     [WARNING_FAILOVER_ADDRESS] = {.check = "failover-address",
                                   .name = "Failover address at risk",
@@ -324,8 +364,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                   .severity = WARNING_HIGH},
     [WARNING_BACKEND] = {.check = "backend",
                          .name = "Backend is unavailable",
-                         .fix = "Start the service in the backend's instance; \"covey network load-balancer list "
-                                "{object}\" shows the addresses.",
+                         .fix = "Start the service in the backend's instance; {} shows the addresses.",
+                         .actions = ACTIONS({ACTION_LOAD_BALANCER_LIST, OWN_NETWORK}),
                          .severity = WARNING_MODERATE,
                          .periodic = true},
     [WARNING_FORWARDING] =
@@ -360,11 +400,11 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                              .fix = "On {member}, check the address with \"ovs-vsctl get Open_vSwitch . "
                                     "external_ids:ovn-remote\", and run \"systemctl restart ovn-controller\".",
                              .severity = WARNING_HIGH},
-    [WARNING_RECOVERY_FILE] =
-        {.check = "recovery-file",
-         .name = "Recovery description is outdated",
-         .fix = "Make the volume writable and free some space in its pool; \"covey storage list\" shows the pools.",
-         .severity = WARNING_MODERATE},
+    [WARNING_RECOVERY_FILE] = {.check = "recovery-file",
+                               .name = "Recovery description is outdated",
+                               .fix = "Make the volume writable and free some space in its pool; {} shows the pools.",
+                               .actions = ACTIONS({ACTION_STORAGE_LIST}),
+                               .severity = WARNING_MODERATE},
     [WARNING_VOLUME_INCOMPLETE] =
         {.check = "volume",
          .name = "Volume change is incomplete",
@@ -374,12 +414,12 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                         .name = "Group operates an unrestricted project",
                                         .fix = "Set restricted=true in the project.",
                                         .severity = WARNING_MODERATE},
-    [WARNING_SHUTDOWN_EVACUATION] =
-        {.check = "shutdown",
-         .name = "Cluster member was not evacuated at its shutdown",
-         .fix = "Correct the reported error before the next reboot, and run \"covey warning ack {uuid}\".",
-         .severity = WARNING_LOW,
-         .event = true},
+    [WARNING_SHUTDOWN_EVACUATION] = {.check = "shutdown",
+                                     .name = "Cluster member was not evacuated at its shutdown",
+                                     .fix = "Correct the reported error before the next reboot, and run {}.",
+                                     .actions = ACTIONS({ACTION_ACKNOWLEDGE, .name = "{uuid}"}),
+                                     .severity = WARNING_LOW,
+                                     .event = true},
     [WARNING_OIDC_PROVIDER] =
         {.check = "oidc",
          .name = "OIDC provider unavailable",
@@ -387,46 +427,51 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
          .severity = WARNING_MODERATE},
     [WARNING_AWAITS_RESTORE] = {.check = "restore",
                                 .name = "Cluster member awaits a restore",
-                                .fix = "When the host is ready for instances, run \"covey cluster restore {member}\".",
+                                .fix = "When the host is ready for instances, run {}.",
+                                .actions = ACTIONS({ACTION_CLUSTER_RESTORE, .member = "{member}"}),
                                 .severity = WARNING_MODERATE,
                                 .names_object = true,
                                 .periodic = true},
     [WARNING_INSTANCE_STRANDED] = {.check = "instance-down",
                                    .name = "Instance is down with its member",
-                                   .fix = "Run \"covey cluster restore {member}\".",
+                                   .fix = "Run {}.",
+                                   .actions = ACTIONS({ACTION_CLUSTER_RESTORE, .member = "{member}"}),
                                    .severity = WARNING_HIGH,
                                    .periodic = true},
-    [WARNING_POOL_ERRORED] =
-        {.check = "pool-errored",
-         .name = "Storage pool is errored",
-         .fix = "Correct the reported error, and repeat the command that has failed. " CONDITION_LAST_RESORT
-                "To give the pool up, run \"covey storage delete {name}\". That removes it from all members.",
-         .severity = WARNING_HIGH,
-         .periodic = true},
-    [WARNING_NETWORK_ERRORED] =
-        {.check = "network-errored",
-         .name = "Network is errored",
-         .fix = "Correct the reported error, and repeat the command that has failed. " CONDITION_LAST_RESORT
-                "To give the network up, run \"covey network delete {object}\". That removes it from all members.",
-         .severity = WARNING_HIGH,
-         .periodic = true},
+    [WARNING_POOL_ERRORED] = {.check = "pool-errored",
+                              .name = "Storage pool is errored",
+                              .fix = "Correct the reported error, and repeat the command that has failed.",
+                              .last_resort = "To give the pool up, run {}. That removes it from all members.",
+                              .actions = ACTIONS({ACTION_STORAGE_DELETE, .pool = "{name}"}),
+                              .severity = WARNING_HIGH,
+                              .periodic = true},
+    [WARNING_NETWORK_ERRORED] = {.check = "network-errored",
+                                 .name = "Network is errored",
+                                 .fix = "Correct the reported error, and repeat the command that has failed.",
+                                 .last_resort = "To give the network up, run {}. That removes it from all members.",
+                                 .actions = ACTIONS({ACTION_NETWORK_DELETE, OWN_NETWORK}),
+                                 .severity = WARNING_HIGH,
+                                 .periodic = true},
     [WARNING_REPLICAS_IMPOSSIBLE] = {.check = "replica-impossible",
                                      .name = "Instance lacks replicas",
-                                     .fix =
-                                         "Remove the reported obstacle. " CONDITION_LAST_RESORT
-                                         "To do without replicas, run \"covey config set {object} replica.members=0\". "
-                                         "The instance then cannot fail over.",
+                                     .fix = "Remove the reported obstacle.",
+                                     .last_resort =
+                                         "To do without replicas, run {}. The instance then cannot fail over.",
+                                     .actions = ACTIONS(
+                                         {ACTION_CONFIG_SET, OWN_INSTANCE, .config = {{"replica.members", "0"}}}),
                                      .severity = WARNING_MODERATE},
     [WARNING_REPLICA_UNUSABLE] = {.check = "replica-unusable",
                                   .name = "Replica is unusable",
-                                  .fix = "Correct the reported error, and run \"covey replica update {object}\".",
+                                  .fix = "Correct the reported error, and run {}.",
+                                  .actions = ACTIONS({ACTION_REPLICA_UPDATE, OWN_INSTANCE}),
                                   .severity = WARNING_MODERATE,
                                   .periodic = true},
     [WARNING_FAILOVER_SUSPENDED] = {.check = "failover-suspended",
                                     .name = "Failover is suspended",
-                                    .fix = "Boot {member}, which has the newest data. " CONDITION_LAST_RESORT
-                                           "Run \"covey replica promote {object}\". That starts the instance from a "
-                                           "replica, without its last changes.",
+                                    .fix = "Boot {member}, which has the newest data.",
+                                    .last_resort =
+                                        "Run {}. That starts the instance from a replica, without its last changes.",
+                                    .actions = ACTIONS({ACTION_REPLICA_PROMOTE, OWN_INSTANCE}),
                                     .severity = WARNING_MODERATE,
                                     .periodic = true},
     [WARNING_FAILOVER_UNFIT] = {.check = "failover-unfit",
@@ -437,27 +482,27 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                                 .severity = WARNING_MODERATE,
                                 .names_object = true,
                                 .periodic = true},
-    [WARNING_FAILOVER_OFF] =
-        {.check = "failover-off",
-         .name = "Automatic failover is off",
-         .fix = "To have instances fail over after a minute, run \"covey config set cluster.healing_threshold=60\".",
-         .severity = WARNING_LOW,
-         .periodic = true},
-    [WARNING_REPLICA_STALE] =
-        {.check = "replica",
-         .name = "Replica is late",
-         .fix = "Run \"covey replica update {object}\"; it updates the replicas or says why it cannot.",
-         .severity = WARNING_MODERATE,
-         .periodic = true},
+    [WARNING_FAILOVER_OFF] = {.check = "failover-off",
+                              .name = "Automatic failover is off",
+                              .fix = "To have instances fail over after a minute, run {}.",
+                              .actions = ACTIONS({ACTION_CONFIG_SET, .config = {{"cluster.healing_threshold", "60"}}}),
+                              .severity = WARNING_LOW,
+                              .periodic = true},
+    [WARNING_REPLICA_STALE] = {.check = "replica",
+                               .name = "Replica is late",
+                               .fix = "Run {}; it updates the replicas or says why it cannot.",
+                               .actions = ACTIONS({ACTION_REPLICA_UPDATE, OWN_INSTANCE}),
+                               .severity = WARNING_MODERATE,
+                               .periodic = true},
     [WARNING_POOL_FULL] = {.check = "pool",
                            .name = "Storage pool is almost full",
-                           .fix = POOL_SPACE_FIX,
+                           POOL_SPACE_ADVICE,
                            .severity = WARNING_MODERATE,
                            .names_object = true,
                            .periodic = true},
     [WARNING_POOL_FILLING] = {.check = "pool-filling",
                               .name = "Storage pool is filling up",
-                              .fix = POOL_SPACE_FIX,
+                              POOL_SPACE_ADVICE,
                               .severity = WARNING_MODERATE,
                               .names_object = true,
                               .periodic = true},
@@ -470,7 +515,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNWRITABLE] = {.check = "pool-write",
                                  .name = "Storage pool takes no writes",
                                  .fix = "Free some space or repair the disk; \"dmesg\" on {member} has the details. If "
-                                        "the pool stays read-only, {reboot}.",
+                                        "the pool stays read-only, reboot the host{reboot}.",
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_DISK_FAULT] = {.check = "disk-fault",
@@ -506,14 +551,16 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                           .fix = "Provide what is missing on {member}, or move its virtual machines.",
                           .severity = WARNING_MODERATE,
                           .periodic = true},
-    [WARNING_MACHINE_STALLED] = {.check = "machine-paused",
-                                 .name = "Virtual machine waits for its storage",
-                                 .fix = "Free space in the machine's pool, or repair the pool. " CONDITION_LAST_RESORT
-                                        "If the machine stays paused, run \"covey restart {object} --force\". Its "
-                                        "guest then loses the data that it has not written yet.",
-                                 .next = "covey lets the machine continue as soon as its storage takes writes.",
-                                 .severity = WARNING_HIGH,
-                                 .periodic = true},
+    [WARNING_MACHINE_STALLED] =
+        {.check = "machine-paused",
+         .name = "Virtual machine waits for its storage",
+         .fix = "Free space in the machine's pool, or repair the pool.",
+         .last_resort =
+             "If the machine stays paused, run {}. Its guest then loses the data that it has not written yet.",
+         .actions = ACTIONS({ACTION_RESTART, OWN_INSTANCE, .flags = "force"}),
+         .next = "covey lets the machine continue as soon as its storage takes writes.",
+         .severity = WARNING_HIGH,
+         .periodic = true},
     [WARNING_CEPH] = {.check = "ceph",
                       .name = "Ceph is unhealthy",
                       .fix = "Repair the Ceph cluster; \"ceph health detail\" names the daemons and pools.",
@@ -535,7 +582,8 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                           .periodic = true},
     [WARNING_CERTIFICATE] = {.check = "certificate",
                              .name = "Certificate expires soon",
-                             .fix = "Replace the certificate with \"covey cluster update-certificate\".",
+                             .fix = "Replace the certificate with {}.",
+                             .actions = ACTIONS({ACTION_CLUSTER_UPDATE_CERTIFICATE}),
                              .severity = WARNING_MODERATE,
                              .periodic = true},
     [WARNING_VERSION] = {.check = "version",
@@ -543,25 +591,23 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
                          .fix = "Upgrade all members to the same version, for example with \"apt install covey\".",
                          .severity = WARNING_LOW,
                          .names_object = true},
-    [WARNING_NAME_CONFLICT] =
-        {.check = "name-conflict",
-         .name = "Instances share a DNS name",
-         .fix = "Rename one of the two instances, or run \"covey move {object} --stateless --target MEMBER\".",
-         .severity = WARNING_MODERATE},
-    [WARNING_ZONE_INCOMPLETE] =
-        {.check = "zone",
-         .name = "DNS zone leaves out records",
-         .fix = "Correct the conflicting record, or remove it with \"covey network zone record delete ZONE RECORD\".",
+    [WARNING_NAME_CONFLICT] = {.check = "name-conflict",
+                               .name = "Instances share a DNS name",
+                               .fix = "Rename one of the two instances.",
+                               .severity = WARNING_MODERATE},
+    [WARNING_ZONE_INCOMPLETE] = {.check = "zone",
+                                 .name = "DNS zone leaves out records",
+                                 .fix = "Correct or remove the conflicting record.",
+                                 .severity = WARNING_MODERATE,
+                                 .names_object = true},
+    [WARNING_QUORUM] =
+        {.check = "quorum",
+         .name = "Quorum is at risk",
+         .fix = "Bring offline members back. If the cluster has fewer than three members, add a host: run {} on a "
+                "member, and {} on the new host. Members with the role database-client do not count.",
+         .actions = ACTIONS({ACTION_CLUSTER_FORM}, {ACTION_CLUSTER_FORM, .flags = "join"}),
          .severity = WARNING_MODERATE,
-         .names_object = true},
-    [WARNING_QUORUM] = {.check = "quorum",
-                        .name = "Quorum is at risk",
-                        .fix =
-                            "Bring offline members back. If the cluster has fewer than three members, add a host: run "
-                            "\"covey cluster form\" on a member, and \"covey cluster form --join\" on the new host. "
-                            "Members with the role database-client do not count.",
-                        .severity = WARNING_MODERATE,
-                        .periodic = true},
+         .periodic = true},
 };
 
 const struct condition_kind *condition_kind(enum warning_kind kind)
@@ -685,39 +731,88 @@ const char *condition_describe(enum warning_kind kind, const char *url, const ch
                         str_empty(object.project) ? "" : " in project ", object.project, cause);
 }
 
-const char *condition_default_fix(enum warning_kind kind, const char *url, const char *member, const char *uuid,
-                                  struct arena *arena)
+/* ---- the kinds' advice ---- */
+
+struct subject {
+    struct arena *arena;
+    struct object object;
+    struct named_object named;
+    const char *member, *uuid;
+    const struct advised_action *next_action;
+};
+
+/* {target} is the member only in a cluster. */
+static const char *resolve(const struct subject *of, const char *text)
 {
-    const struct condition_kind *known = condition_kind(kind);
-    const struct object object = parse_url(url, arena);
-    const bool is_single = str_empty(member) || str_eq(member, "none"); /* the location of a single server */
+    const bool is_single = str_empty(of->member) || str_eq(of->member, "none"); /* the location of a single server */
+    const bool is_volume = of->named.type == OBJECT_VOLUME;
     const struct {
         const char *name, *value;
     } variables[] = {
-        {"{name}", object.name},
-        {"{object}", arena_printf(arena, "%s%s", object.name, project_option(object.project, arena))},
-        {"{project}", str_empty(object.project) ? "default" : project_word(object.project, arena)},
-        {"{member}", str_empty(member) ? "MEMBER" : member},
-        {"{target}", is_single ? "" : arena_printf(arena, " --target %s", member)},
-        {"{reboot}", is_single ? "reboot the host"
-                               : arena_printf(arena, "reboot the host with \"covey cluster reboot %s\"", member)},
-        {"{uuid}", uuid},
+        {"{name}", of->object.name},
+        {"{project}", of->object.project},
+        {"{instance}", is_volume ? NULL : of->object.name},
+        {"{pool}", is_volume ? of->named.pool : NULL},
+        {"{volume}", is_volume ? of->object.name : NULL},
+        {"{member}", str_empty(of->member) ? READER_CHOOSES : of->member},
+        {"{target}", is_single ? NULL : of->member},
+        {"{uuid}", of->uuid},
     };
-    enum { VARIABLES = countof(variables) };
-    struct buf text = {0};
-    for (const char *at = known != NULL ? known->fix : ""; *at != '\0';) {
-        size_t i = 0;
-        while (i < VARIABLES && !str_prefix(at, variables[i].name)) {
-            i++;
-        }
-        if (i < VARIABLES) {
-            buf_puts(&text, variables[i].value);
-            at += strlen(variables[i].name);
-        } else {
-            buf_add(&text, at++, 1);
+    for (size_t i = 0; text != NULL && i < countof(variables); i++) {
+        if (str_eq(text, variables[i].name)) {
+            return variables[i].value;
         }
     }
-    const char *fix = arena_strdup(arena, text.len > 0 ? text.data : "");
-    buf_free(&text);
-    return fix;
+    return text;
+}
+
+static Advice *take_action(struct subject *of)
+{
+    struct advised_action action = *of->next_action++;
+    const char **fields[] = {&action.project, &action.instance, &action.pool,
+                             &action.volume,  &action.member,   &action.name};
+    for (size_t i = 0; i < countof(fields); i++) {
+        *fields[i] = resolve(of, *fields[i]);
+    }
+    return advise_action(&action, of->arena);
+}
+
+static Advice *replace_variable(struct subject *of, const char *variable)
+{
+    const char *target = resolve(of, "{target}");
+    if (str_eq(variable, "{}")) {
+        return take_action(of);
+    }
+    if (str_eq(variable, "{reboot}")) {
+        return target != NULL ? advise(of->arena, " with %p", ACTION(of->arena, CLUSTER_REBOOT, .member = target))
+                              : NULL;
+    }
+    const char *value = resolve(of, variable);
+    return advise(of->arena, "%s", str_empty(value) && str_eq(variable, "{member}") ? "MEMBER" : value);
+}
+
+static Advice *expand(struct subject *of, const char *text)
+{
+    const char *variable = strchr(text, '{');
+    if (variable == NULL) {
+        return advise(of->arena, "%s", text);
+    }
+    const size_t length = strcspn(variable, "}") + 1;
+    Advice *value = replace_variable(of, arena_strndup(of->arena, variable, length));
+    return advise(of->arena, "%s%p%p", arena_strndup(of->arena, text, (size_t)(variable - text)), value,
+                  expand(of, variable + length));
+}
+
+Advice *condition_default_advice(enum warning_kind kind, const char *url, const char *member, const char *uuid,
+                                 struct arena *arena)
+{
+    const struct condition_kind *known = condition_kind(kind);
+    if (known == NULL) {
+        return PLAIN_ADVICE("");
+    }
+    struct subject of = {arena, parse_url(url, arena), object_of_url(url, arena), member, uuid, known->actions};
+    Advice *first = expand(&of, known->fix);
+    return known->last_resort == NULL
+               ? first
+               : advise(arena, "%p%p", first, last_resort(arena, "%p", expand(&of, known->last_resort)));
 }

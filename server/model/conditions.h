@@ -108,18 +108,13 @@ enum warning_kind {
 };
 enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
 
-/* Begins the last part of a fix, which gives up data or a member, and names that cost. Incidents show it after all
- * other advice. */
-#define CONDITION_LAST_RESORT "Last resort: "
-
 struct condition_kind {
     const char *check; /* the short name that the doctor and the metrics use */
     const char *name;  /* the type of the warning */
-    /* For conditions without a fix of their own. {name} and {project} are the object's, {object} is its name with
-     * any --project option, {member} is the affected member, {target} the option that selects it, {reboot} the advice
-     * to reboot it, and {uuid} the warning. */
+    /* The advice for conditions without their own. In both texts, each {} stands for the next of `actions`, {name} for the
+     * object's name, and {member} for the affected member. conditions.c lists the variables of an action's fields. */
     const char *fix;
-    const char *last_resort;
+    const char *last_resort; /* gives up data or a member, and names that cost; may be NULL */
     const struct advised_action *actions;
     const char *next; /* what covey does about it automatically, or NULL */
     enum warning_severity severity;
@@ -150,7 +145,7 @@ enum condition_object {
     CONDITION_ZONES,  /* the DNS zones as a whole; no name */
 };
 
-/* All fields but the last four identify the condition. NULL counts as "". */
+/* All fields but the last five identify the condition. NULL counts as "". */
 struct condition {
     enum warning_kind kind;
     enum condition_object object;
@@ -161,8 +156,7 @@ struct condition {
     bool by_leader;    /* the leader found it for the cluster, so it ends with this member's leadership */
     uint64_t member;   /* with `by_leader`: the affected member, or 0 */
     const char *cause; /* what is wrong and why */
-    const char *fix;   /* a sentence with the command that repairs it; none selects the kind's */
-    struct Covey__V1__Advice *advice; /* how to repair it; NULL selects `fix`, or else the kind's */
+    struct Covey__V1__Advice *advice; /* how to repair it; NULL selects the kind's */
     /* 0 for the mildest form of the fault. Any other stage has high severity, and each rise causes a new alert. */
     int escalation;
     /* The object that causes it (culprits.h), which is its own object if nothing else can. Without one, the incidents
@@ -180,9 +174,7 @@ const char *condition_project(const struct condition *condition);
 const char *condition_object_name(const char *url, struct arena *arena);
 /* The cause, preceded by the object at `url` unless the kind's causes name it. */
 const char *condition_describe(enum warning_kind kind, const char *url, const char *cause, struct arena *arena);
-/* The kind's fix for the object at `url`. */
-const char *condition_default_fix(enum warning_kind kind, const char *url, const char *member, const char *uuid,
-                                  struct arena *arena);
+
 /* The kind's advice for the object at `url`. `member` is the affected one, and `uuid` the warning. */
 struct Covey__V1__Advice *condition_default_advice(enum warning_kind kind, const char *url, const char *member,
                                                    const char *uuid, struct arena *arena);

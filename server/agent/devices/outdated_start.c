@@ -6,6 +6,7 @@
 #include "server/agent/network/isolation/isolation.h"
 #include "server/agent/registry/registry.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/advice.h"
 
 /* Each start records its version. Release 0.5 did not, but it was the first to record the options of the devices. */
 static bool is_outdated(const struct host *host, const char *key)
@@ -125,8 +126,8 @@ static void check_other_ports(json_t *exempt, struct outdated_list *findings)
                                       "Until the member's next reboot, computers with a route to it reach "
                                       "everything behind its port %s, and afterwards only exposed ports.",
                                       port),
-                .fix = arena_printf(&findings->arena,
-                                    "Reboot the member, or run \"ip link set dev %s group default\" on it.", port)});
+                .advice = advise(&findings->arena,
+                                 "Reboot the member, or run \"ip link set dev %s group default\" on it.", port)});
     }
 }
 

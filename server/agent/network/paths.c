@@ -178,6 +178,19 @@ const char *paths__name_silent_peers(const struct path_state *state, struct aren
     return count > NAMED_PEERS_MAX ? arena_printf(arena, "%s and %zu more", peers, count - NAMED_PEERS_MAX) : peers;
 }
 
+const char *paths__list_silent_peers(const struct path_state *state, struct arena *arena)
+{
+    const char *list = "", *name = NULL;
+    const json_t *misses = NULL;
+    json_object_foreach(state->silent_peers, name, misses)
+    {
+        if (json_integer_value(misses) >= MISSES_TO_REPORT) {
+            list = arena_printf(arena, "%s%s%s", list, *list != '\0' ? " " : "", name);
+        }
+    }
+    return list;
+}
+
 static void count_misses(const struct network *network, struct path_state *state, struct path_round *round)
 {
     json_t *silent = json_object();

@@ -48,5 +48,7 @@ void paths__add(struct path_round *round, const struct path *path);
 bool paths__has_silent_peer(const struct path_state *state, int64_t least, int64_t most);
 /* Names the peers that have missed MISSES_TO_REPORT rounds, for a condition; NULL if there are none. */
 const char *paths__name_silent_peers(const struct path_state *state, struct arena *arena);
+/* All of them, as a condition's `peers`. */
+const char *paths__list_silent_peers(const struct path_state *state, struct arena *arena);
 
 #endif

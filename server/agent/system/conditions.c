@@ -13,6 +13,7 @@ static_assert(WARNING_KIND_END <= 128, "a set of kinds is two uint64_t");
 
 struct entry {
     struct condition condition; /* its texts point into `texts` */
+    ProtobufCBinaryData advice; /* packed, also in `texts`; condition.advice is NULL */
     bool obsolete;              /* remove_obsolete() will remove it */
     char texts[];
 };
@@ -64,11 +65,11 @@ static bool find(const struct condition *condition, size_t *index)
     return low < table.count && compare(&table.entries[low]->condition, condition) == 0;
 }
 
-static struct entry *entry_create(const struct condition *condition)
+static struct entry *entry_create(const struct condition *condition, ProtobufCBinaryData advice)
 {
     struct condition copy = *condition;
-    const char **texts[] = {&copy.project, &copy.pool, &copy.name, &copy.part, &copy.cause, &copy.fix, &copy.culprit};
-    size_t bytes = 0;
+    const char **texts[] = {&copy.project, &copy.pool, &copy.name, &copy.part, &copy.cause, &copy.peers, &copy.culprit};
+    size_t bytes = advice.len;
     for (size_t i = 0; i < countof(texts); i++) {
         bytes += strlen(or_empty(*texts[i])) + 1;
     }
@@ -80,24 +81,26 @@ static struct entry *entry_create(const struct condition *condition)
         at = stpcpy(at, text) + 1;
     }
     entry->condition = copy;
+    entry->condition.advice = NULL;
+    entry->advice = (ProtobufCBinaryData){advice.len, memcpy(at, advice.data, advice.len)};
     return entry;
 }
 
 /* Returns whether anything changed, as does remove_obsolete(). */
-static bool store(const struct condition *given)
+static bool store(const struct condition *condition)
 {
     AUTO(arena_clear) struct arena arena;
     arena_init(&arena);
-    struct condition rendered = *given, *condition = &rendered;
-    rendered.fix = given->advice != NULL ? advice_text(given->advice, &arena) : or_empty(given->fix);
-    rendered.advice = NULL;
+    const ProtobufCBinaryData advice = advice_pack(condition->advice, &arena);
     const struct condition_kind *kind = condition_kind(condition->kind);
     size_t index = 0;
     covey_assert(kind != NULL);
     if (find(condition, &index)) {
         struct entry *old = table.entries[index];
         old->obsolete = false;
-        if (str_eq(old->condition.cause, condition->cause) && str_eq(old->condition.fix, condition->fix) &&
+        if (str_eq(old->condition.cause, condition->cause) &&
+            str_eq(old->condition.peers, or_empty(condition->peers)) && old->advice.len == advice.len &&
+            memcmp(old->advice.data, advice.data, advice.len) == 0 &&
             str_eq(old->condition.culprit, or_empty(condition->culprit)) &&
             old->condition.escalation == condition->escalation) {
             return false;
@@ -107,7 +110,7 @@ static bool store(const struct condition *given)
         table.entries = xrealloc(table.entries, (table.count + 1) * sizeof(void *));
         memmove(table.entries + index + 1, table.entries + index, (table.count++ - index) * sizeof(void *));
     }
-    table.entries[index] = entry_create(condition);
+    table.entries[index] = entry_create(condition, advice);
     return true;
 }
 
@@ -189,14 +192,15 @@ struct condition_list conditions_list(bool by_leader, struct arena *arena)
     list.items = arena_alloc(arena, (table.count + 1) * sizeof *list.items);
     for (size_t i = 0; i < table.count; i++) {
         struct condition copy = table.entries[i]->condition;
-        const char **texts[] = {&copy.project, &copy.pool, &copy.name,   &copy.part,
-                                &copy.cause,   &copy.fix,  &copy.culprit};
+        const char **texts[] = {&copy.project, &copy.pool,  &copy.name,   &copy.part,
+                                &copy.cause,   &copy.peers, &copy.culprit};
         if (copy.by_leader != by_leader) {
             continue;
         }
         for (size_t k = 0; k < countof(texts); k++) {
             *texts[k] = arena_strdup(arena, *texts[k]);
         }
+        copy.advice = advice_unpack(table.entries[i]->advice, arena);
         list.items[list.count++] = copy;
     }
     for (int number = 0; number < WARNING_KIND_END; number++) {

@@ -35,9 +35,9 @@ static void *retry_listeners(void *ud)
         }
         struct arena arena;
         arena_init(&arena);
-        condition.fix = serves_api ? advice_for_address("core.metrics_address", &arena) : NULL;
+        condition.advice = serves_api ? advice_for_address("core.metrics_address", &arena) : NULL;
         condition_set(&condition);
-        condition.fix = NULL;
+        condition.advice = NULL;
         arena_clear(&arena);
     }
     return NULL;

@@ -7,6 +7,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/daemon.h"
 #include "server/core/base/phase.h"
+#include "server/model/advice.h"
 
 #include <stdlib.h>
 
@@ -74,7 +75,7 @@ static void report_run(struct job_state *state, const struct error *failure)
     struct condition condition = {.kind = WARNING_SCHEDULE,
                                   .part = state->job->name,
                                   .by_leader = true,
-                                  .fix = "Remove the cause. The job is repeated automatically."};
+                                  .advice = PLAIN_ADVICE("Remove the cause. The job is repeated automatically.")};
     if (failure->code == STATUS_OK) {
         condition_clear(&condition);
         if (state->may_be_stored) {

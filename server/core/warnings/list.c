@@ -1,16 +1,13 @@
 /* See list.h. */
 #include "list.h"
 
-#include "actions.h"
 #include "lost_advice.h"
 #include "proto/core/text_line.h"
-#include "server/core/base/advice.h"
 #include "server/core/base/etag.h"
 #include "server/core/base/keys.h"
 #include "server/core/base/quota.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/instances/instance_type.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 
 #include <inttypes.h>
@@ -57,7 +54,9 @@ enum column {
     ESCALATION,
     RETURNED,
     LOST_COPY,
-    CULPRIT
+    CULPRIT,
+    ADVICE,
+    PEERS
 };
 
 #define SELECT_WARNINGS                                                                                                \
@@ -67,7 +66,8 @@ enum column {
     " n.online, CASE type_code WHEN ?3 THEN EXISTS (SELECT 1 FROM instances WHERE node_id = n.id) END, "               \
     "n.id, holder, fix, part, n.state = " SQL_MEMBER_EVACUATED " AND n.id IN (SELECT node_id FROM nodes_healed),"      \
     " escalation, w.returned_date, (SELECT i.name FROM instances i WHERE i.id ="                                       \
-    " (SELECT max(l.instance_id) FROM warnings_lost_copies l WHERE l.warning_id = w.id)), culprit"                     \
+    " (SELECT max(l.instance_id) FROM warnings_lost_copies l WHERE l.warning_id = w.id)), culprit,"                    \
+    " advice, peers"                                                                                                   \
     " FROM warnings w LEFT JOIN nodes n ON n.id = w.node_id LEFT JOIN projects p ON p.id = w.project_id"               \
     " WHERE (?1 IS NULL OR uuid = ?1) AND (?2 IS NULL OR p.name = ?2)"
 
@@ -78,7 +78,7 @@ static bool affects_instances(struct sql_stmt *row)
 }
 
 /* The warning is written once, but its consequences change while the member is away. */
-static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *out, struct arena *arena)
+static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *out, Advice **advice, struct arena *arena)
 {
     if (affects_instances(row)) {
         out->severity = (char *)warning_severity_name(WARNING_HIGH);
@@ -86,19 +86,19 @@ static void describe_offline_member(struct sql_stmt *row, Covey__V1__Warning *ou
     if (sql_int(row, HEALED) != 0) {
         out->last_message = arena_printf(arena, "%s; healing has marked the member as evacuated", out->last_message);
         out->description = out->last_message;
-        const char *last_resort = strstr(out->fix, CONDITION_LAST_RESORT);
-        const char *restore = config_int("cluster.healing_restore_delay") > 0
-                                  ? "; covey then restores it automatically"
-                                  : arena_printf(arena, ", and run \"covey cluster restore %s\"", out->location);
-        out->fix = arena_printf(arena, "Bring the host back%s. %s", restore, last_resort != NULL ? last_resort : "");
+        const Advice *restore =
+            config_int("cluster.healing_restore_delay") > 0
+                ? PLAIN_ADVICE("; covey then restores it automatically")
+                : advise(arena, ", and run %p", ACTION(arena, CLUSTER_RESTORE, .member = out->location));
+        *advice = advise(arena, "Bring the host back%p. %p", restore, advice_last_part(*advice, arena));
     }
 }
 
 enum { VOLUMES_ADVISED_MAX = 4 }; /* keeps the advice readable; the warning's message names all */
 
-/* A volume that a failover has left with a warning's instance. The name is a word for a shell. */
+/* A volume that a failover has left with a warning's instance.  */
 struct left_volume {
-    const char *warning, *pool, *name, *project_option;
+    const char *warning, *pool, *name, *project;
     bool has_files;
 };
 /* No index finds those of one warning, so a list of warnings reads them once, and only if it needs them. */
@@ -123,17 +123,17 @@ static int read_left_volumes(struct sql *sql, struct left_volumes *out, struct a
         out->items = arena_grow(arena, out->items, out->count, sizeof *out->items);
         out->items[out->count++] = (struct left_volume){.warning = arena_strdup(arena, sql_text(row, 0)),
                                                         .pool = arena_strdup(arena, sql_text(row, 1)),
-                                                        .name = advice_word(sql_text(row, 2), arena),
-                                                        .project_option = project_option(sql_text(row, 3), arena),
+                                                        .name = arena_strdup(arena, sql_text(row, 2)),
+                                                        .project = arena_strdup(arena, sql_text(row, 3)),
                                                         .has_files = sql_int(row, 4) != 0};
     }
     return sql_done(row, err);
 }
 
 /* Returns a continuation of the sentence that advises the deletion of the instance. */
-static const char *advise_deletions(const struct left_volumes *left, const char *warning, struct arena *arena)
+static Advice *advise_deletions(const struct left_volumes *left, const char *warning, struct arena *arena)
 {
-    const char *text = "";
+    Advice *text = NULL;
     size_t advised = 0;
     for (size_t i = 0; i < left->count; i++) {
         const struct left_volume *one = &left->items[i];
@@ -141,18 +141,17 @@ static const char *advise_deletions(const struct left_volumes *left, const char 
             continue;
         }
         if (advised == VOLUMES_ADVISED_MAX) {
-            return arena_printf(arena, "%s, and likewise for its other volumes", text);
+            return advise(arena, "%p, and likewise for its other volumes", text);
         }
-        text = arena_printf(arena, "%s%s \"covey storage volume delete %s %s%s\"", text,
-                            advised == 0 ? ", and then" : " and", advice_word(one->pool, arena), one->name,
-                            one->project_option);
+        text = advise(arena, "%p%s %p", text, advised == 0 ? ", and then" : " and",
+                      ACTION(arena, VOLUME_DELETE, .project = one->project, .pool = one->pool, .volume = one->name));
         advised++;
     }
     return text;
 }
 
 static int advise_older_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                             const char **advice, struct error *err)
+                             Advice **advice, struct error *err)
 {
     struct sql_stmt *row = sql_query(sql,
                                      "SELECT n.name FROM instances_lost_places l JOIN instances i ON i.id = l.lost_id"
@@ -160,17 +159,17 @@ static int advise_older_disk(struct sql *sql, const char *project, const char *n
                                      " AND i.project_id = (SELECT id FROM projects WHERE name = ?1)",
                                      "ss", project, name);
     if (sql_next(row)) {
-        *advice = arena_printf(arena,
-                               "A disk of %s has gone back to an older state or has lost files, so %s or one of its "
-                               "volumes lacks writes that it had. Look for them on a newer disk or in a backup.",
-                               sql_text(row, 0), name);
+        *advice = advise(arena,
+                         "A disk of %s has gone back to an older state or has lost files, so %s or one of its "
+                         "volumes lacks writes that it had. Look for them on a newer disk or in a backup.",
+                         sql_text(row, 0), name);
     }
     return sql_done(row, err);
 }
 
 /* Sets *advice if the pool of a `-lost` instance, or of this volume of it, cannot supply its files. */
 static int advise_lost_pool(struct sql *sql, const char *project, const char *name, const struct left_volume *volume,
-                            struct arena *arena, const char **advice, struct error *err)
+                            struct arena *arena, Advice **advice, struct error *err)
 {
     const char *copy = volume != NULL ? arena_printf(arena, "volume %s", volume->name) : name;
     struct sql_stmt *row =
@@ -191,20 +190,20 @@ static int advise_lost_pool(struct sql *sql, const char *project, const char *na
             continue;
         }
         if (sql_int(row, 3) == WARNING_POOL_UNAVAILABLE) {
-            *advice = arena_printf(
-                arena, "The pool %s on %s is unavailable. If its disk comes back, copy what you need from %s.",
-                pool.name, member, copy);
+            *advice =
+                advise(arena, "The pool %s on %s is unavailable. If its disk comes back, copy what you need from %s.",
+                       pool.name, member, copy);
         } else if (sql_int(row, 3) == WARNING_POOL_UNWRITABLE) {
-            *advice = arena_printf(arena,
-                                   "The pool %s on %s takes no writes. Copy what you need from %s; if that fails or "
-                                   "hangs, repair the pool first.",
-                                   pool.name, member, copy);
+            *advice = advise(arena,
+                             "The pool %s on %s takes no writes. Copy what you need from %s; if that fails or "
+                             "hangs, repair the pool first.",
+                             pool.name, member, copy);
         } else {
-            *advice = arena_printf(arena,
-                                   "The pool %s on %s was created again after %s last started, so the data of %s "
-                                   "is probably lost. Check that with \"covey storage info %s --target %s\".",
-                                   pool.name, member, name, volume != NULL ? copy : "that copy",
-                                   advice_word(pool.name, arena), member);
+            *advice = advise(arena,
+                             "The pool %s on %s was created again after %s last started, so the data of %s "
+                             "is probably lost. Check that with %p.",
+                             pool.name, member, name, volume != NULL ? copy : "that copy",
+                             ACTION(arena, STORAGE_INFO, .pool = pool.name, .member = member));
         }
     }
     if (sql_done(row, err) != STATUS_OK) {
@@ -214,14 +213,14 @@ static int advise_lost_pool(struct sql *sql, const char *project, const char *na
 }
 
 int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                              const char **advice, struct error *err)
+                              Advice **advice, struct error *err)
 {
     return advise_lost_pool(sql, project, name, NULL, arena, advice, err);
 }
 
 struct pull_advice {
-    const char *commands; /* for the copies in pools that work, each after " or " */
-    const char *details;  /* sentences about those commands and about the other copies, each after a space */
+    Advice *commands; /* for the copies in pools that work */
+    Advice *details;  /* sentences about those commands and about the other copies */
 };
 
 static int add_root_pull(struct sql *sql, const char *project, const char *copy, struct pull_advice *out,
@@ -235,8 +234,8 @@ static int add_root_pull(struct sql *sql, const char *project, const char *copy,
         return (int)err->code;
     }
     const struct lost_advice advice = lost_advice_for_instance(project, copy, type == INSTANCE_TYPE_MACHINE, arena);
-    out->commands = arena_printf(arena, "%s or %s", out->commands, advice.command);
-    out->details = arena_printf(arena, "%s%s", out->details, advice.details);
+    out->commands = advice_join(out->commands, " or ", advice.command, arena);
+    out->details = advise(arena, "%p %p", out->details, advice.details);
     return STATUS_OK;
 }
 
@@ -244,28 +243,28 @@ static int add_root_pull(struct sql *sql, const char *project, const char *copy,
 static int add_pull(struct sql *sql, const char *project, const char *copy, const struct left_volume *volume,
                     struct pull_advice *out, struct arena *arena, struct error *err)
 {
-    const char *fault = NULL;
+    Advice *fault = NULL;
     if (advise_lost_pool(sql, project, copy, volume, arena, &fault, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (fault != NULL) {
-        out->details = arena_printf(arena, "%s %s", out->details, fault);
+        out->details = advise(arena, "%p %p", out->details, fault);
     } else if (volume == NULL) {
         return add_root_pull(sql, project, copy, out, arena, err);
     } else {
-        out->commands = arena_printf(
-            arena, "%s or %s", out->commands,
-            lost_advice_for_volume(volume->pool, volume->name, volume->project_option, volume->has_files, arena));
+        out->commands = advice_join(
+            out->commands, " or ",
+            lost_advice_for_volume(volume->project, volume->pool, volume->name, volume->has_files, arena), arena);
     }
     return STATUS_OK;
 }
 
 /* The advice after a failover whose missing writes are still in an instance on the former member. */
 static int advise_recovery(struct sql *sql, struct sql_stmt *row, struct left_volumes *left,
-                           Covey__V1__Warning *warning, struct arena *arena, struct error *err)
+                           const Covey__V1__Warning *warning, Advice **advice, struct arena *arena, struct error *err)
 {
-    const char *copy = sql_text(row, LOST_COPY), *option = project_option(warning->project, arena);
-    struct pull_advice pull = {"", ""};
+    const char *copy = sql_text(row, LOST_COPY);
+    struct pull_advice pull = {};
     if ((!left->is_read && read_left_volumes(sql, left, arena, err) != STATUS_OK) ||
         add_pull(sql, warning->project, copy, NULL, &pull, arena, err) != STATUS_OK) {
         return (int)err->code;
@@ -281,16 +280,18 @@ static int advise_recovery(struct sql *sql, struct sql_stmt *row, struct left_vo
     }
     const char *opening =
         sql_int(row, ONLINE) != 0 ? "Run" : arena_printf(arena, "When %s is back, run", warning->location);
-    const char *recovery = *pull.commands == '\0' ? pull.details + 1
-                                                  : arena_printf(arena, "%s %s to copy what you need.%s", opening,
-                                                                 pull.commands + strlen(" or "), pull.details);
-    warning->fix =
-        arena_printf(arena,
-                     "%s To close this report and keep %s, run "
-                     "\"covey warning ack %s\". " CONDITION_LAST_RESORT
-                     "When you need nothing more from %s, run \"covey delete %s%s\"%s. That deletes the writes that "
-                     "you have not copied, and the snapshots taken since the last replica update.",
-                     recovery, copy, warning->uuid, copy, copy, option, advise_deletions(left, warning->uuid, arena));
+    const Advice *recovery =
+        pull.commands != NULL ? advise(arena, "%s %p to copy what you need.", opening, pull.commands) : NULL;
+    const Advice *closing = sql_int(row, STATUS) != WARNING_ACKNOWLEDGED
+                                ? advise(arena, "To keep %s and silence this report, run %p.", copy,
+                                         ACTION(arena, ACKNOWLEDGE, .name = warning->uuid))
+                                : NULL;
+    const Advice *deletion = last_resort(arena,
+                                         "When you need nothing more from %s, run %p%p. That deletes the writes that "
+                                         "you have not copied, and the snapshots taken since the last replica update.",
+                                         copy, ACTION(arena, DELETE, .project = warning->project, .instance = copy),
+                                         advise_deletions(left, warning->uuid, arena));
+    *advice = advise(arena, "%p %p %p %p", recovery, pull.details, closing, deletion);
     return STATUS_OK;
 }
 
@@ -318,6 +319,7 @@ static struct warning_identity read_identity(struct sql_stmt *row, struct arena 
                                         .began_ns = sql_int(row, sql_int(row, RETURNED) != 0 ? RETURNED : FIRST_SEEN),
                                         .escalation = (int)sql_int(row, ESCALATION),
                                         .part = arena_strdup(arena, sql_text(row, PART)),
+                                        .peers = arena_strdup(arena, sql_text(row, PEERS)),
                                         .culprit = arena_strdup(arena, sql_text(row, CULPRIT))};
     if (affects_instances(row)) {
         identity.severity = WARNING_HIGH;
@@ -329,7 +331,28 @@ static struct warning_identity read_identity(struct sql_stmt *row, struct arena 
     return identity;
 }
 
-static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, struct arena *arena)
+/* Earlier releases have stored only a text. Nothing reports an event again, so it gets the actions of its kind. */
+static Advice *read_advice(struct sql_stmt *row, const Covey__V1__Warning *warning, struct arena *arena)
+{
+    const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
+    Advice *own = warning_column_advice(row, ADVICE, arena);
+    if (own != NULL) {
+        return own;
+    }
+    Advice *usual = condition_default_advice(number, warning->entity_url, warning->location, warning->uuid, arena);
+    if (str_empty(sql_text(row, FIX))) {
+        return usual;
+    }
+    own = advise(arena, "%s", sql_text(row, FIX));
+    if (condition_kind(number) != NULL && condition_kind(number)->event) {
+        own->actions = usual->actions;
+        own->n_actions = usual->n_actions;
+    }
+    return own;
+}
+
+/* Sets *advice only with `details`. */
+static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, Advice **advice, struct arena *arena)
 {
     static const struct condition_kind unknown = {.check = "", .name = ""}; /* a newer version has stored it */
     const enum warning_kind number = (enum warning_kind)sql_int(row, KIND);
@@ -349,15 +372,12 @@ static Covey__V1__Warning *read_warning(struct sql_stmt *row, bool details, stru
     out->project = arena_strdup(arena, sql_text(row, PROJECT));
     out->entity_url = arena_strdup(arena, sql_text(row, URL));
     out->description = text_one_line(condition_describe(number, out->entity_url, out->last_message, arena), arena);
-    out->fix = text_one_line(str_empty(sql_text(row, FIX))
-                                 ? condition_default_fix(number, out->entity_url, out->location, out->uuid, arena)
-                                 : sql_text(row, FIX),
-                             arena);
+    *advice = details ? read_advice(row, out, arena) : NULL;
     if (number == WARNING_OFFLINE_MEMBER && sql_int(row, STATUS) != WARNING_RESOLVED) {
-        describe_offline_member(row, out, arena);
+        describe_offline_member(row, out, advice, arena);
     }
     if (!details) {
-        out->check = out->description = out->fix = (char *)"";
+        out->check = out->description = (char *)"";
     }
     out->etag = etag_make(arena, &out->base, "status");
     return out;
@@ -376,18 +396,18 @@ Covey__V1__Problem *warning_as_problem(const Covey__V1__Warning *warning, const 
     problem->entity_url = warning->entity_url;
     problem->description = warning->description;
     problem->fix = warning->fix;
+    problem->advice = identity->advice;
+    problem->peers = (char *)identity->peers;
     return problem;
 }
 
-/* The incidents, which request identities, make their own actions. */
-static void add_actions(const struct warning_query *query, Covey__V1__Warning *warning)
+static void add_advice(Covey__V1__Warning *warning, const Advice *advice, struct arena *arena)
 {
-    struct arena *arena = query->arena;
-    if (query->details && !query->with_identities) {
-        warning->manual = (char *)condition_manual(condition_kind_of_check(warning->check), arena);
-        actions_add(ACTIONS(warning, actions), advice_without_last_resort(warning->fix, arena), warning->entity_url,
-                    arena);
-    }
+    const Advice *harmless = advice_first_part(advice, arena);
+    warning->manual = (char *)condition_manual(condition_kind_of_check(warning->check), arena);
+    warning->fix = advice_text(advice, arena);
+    warning->actions = harmless->actions;
+    warning->n_actions = harmless->n_actions;
 }
 
 int warnings_read(struct sql *sql, void *ud, struct error *err)
@@ -401,18 +421,22 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     query->count = 0;
     while (sql_next(row) && list_window_take(query->window, LIST_KEY(sql_text(row, UUID)))) {
         if (!query->only_stored_conditions || is_stored_condition(row)) {
+            Advice *advice = NULL;
+            Covey__V1__Warning *warning = read_warning(row, query->details, &advice, query->arena);
+            if (query->details && !str_empty(sql_text(row, LOST_COPY)) &&
+                advise_recovery(sql, row, &left, warning, &advice, query->arena, err) != STATUS_OK) {
+                sql_done(row, ERROR_IGNORED);
+                return (int)err->code;
+            }
+            if (query->details) {
+                add_advice(warning, advice, query->arena);
+            }
             if (query->with_identities) {
                 query->identities =
                     arena_grow(query->arena, query->identities, query->count, sizeof *query->identities);
                 query->identities[query->count] = read_identity(row, query->arena);
+                query->identities[query->count].advice = advice;
             }
-            Covey__V1__Warning *warning = read_warning(row, query->details, query->arena);
-            if (query->details && !str_empty(sql_text(row, LOST_COPY)) &&
-                advise_recovery(sql, row, &left, warning, query->arena, err) != STATUS_OK) {
-                sql_done(row, ERROR_IGNORED);
-                return (int)err->code;
-            }
-            add_actions(query, warning);
             query->list = arena_grow(query->arena, query->list, query->count, sizeof(void *));
             query->list[query->count++] = warning;
         }

@@ -5,12 +5,13 @@
 #include "covey/v1/diagnosis.pb-c.h"
 #include "covey/v1/warning.pb-c.h"
 #include "server/core/base/list_window.h"
+#include "server/model/advice.h"
 #include "warnings.h"
 
 /* Inside a transaction. If the instance's pool was created again on its member after the instance had last started, or
  * is unavailable there, *advice says so, and how to check what is left. Otherwise it is NULL. */
 int warnings_advise_lost_disk(struct sql *sql, const char *project, const char *name, struct arena *arena,
-                              const char **advice, struct error *err);
+                              Advice **advice, struct error *err);
 
 /* The column warnings.holder. */
 enum warning_holder {
@@ -29,14 +30,14 @@ struct warning_identity {
     int64_t changed_ns;
     int64_t began_ns; /* of its last occurrence */
     int escalation;
-    const char *part, *culprit; /* see struct condition */
-    Covey__V1__Advice *advice;  /* only with `details` */
+    const char *part, *culprit, *peers; /* see struct condition */
+    Advice *advice;                     /* only with `details` */
 };
 
 struct warning_query {
     struct arena *arena;
     const char *uuid, *project; /* NULL selects all */
-    bool details;               /* sets check, description and fix; without identities, also actions and manual */
+    bool details;               /* sets check, description, fix, actions and manual */
     /* Selects the current conditions that no online member has in memory. An acknowledged event is not current. */
     bool only_stored_conditions;
     bool with_identities;

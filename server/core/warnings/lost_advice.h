@@ -2,17 +2,15 @@
 #ifndef COVEY_SERVER_CORE_WARNINGS_LOST_ADVICE_H
 #define COVEY_SERVER_CORE_WARNINGS_LOST_ADVICE_H
 
-#include "proto/core/core.h"
+#include "server/model/advice.h"
 
 struct lost_advice {
-    const char *command; /* in double quotes; works while the copy is stopped */
-    const char *details; /* sentences, each after a space; may be empty */
+    Advice *command;
+    Advice *details; /* further sentences, or NULL */
 };
-
 struct lost_advice lost_advice_for_instance(const char *project, const char *name, bool is_machine,
                                             struct arena *arena);
-/* Only the command. `name` is a word for a shell, and `option` comes from project_option(). */
-const char *lost_advice_for_volume(const char *pool, const char *name, const char *option, bool has_files,
-                                   struct arena *arena);
+Advice *lost_advice_for_volume(const char *project, const char *pool, const char *name, bool has_files,
+                               struct arena *arena);
 
 #endif

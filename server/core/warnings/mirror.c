@@ -15,7 +15,8 @@ enum {
 #define NS_PER_DAY (INT64_C(86400) * 1000000000)
 
 struct row {
-    const char *key, *cause, *fix, *culprit;
+    const char *key, *cause, *culprit, *peers;
+    const Advice *advice;
     int64_t id, kind, escalation;
     bool resolved, published;
 };
@@ -48,11 +49,11 @@ static int by_key(const void *a, const void *b)
 static int load_rows(struct sql *sql, struct mirror *mirror, struct error *err)
 {
     struct arena *arena = &mirror->arena;
-    struct sql_stmt *s =
-        sql_query(sql,
-                  "SELECT id, type_code, node_id, entity, part, last_message, fix, status, escalation, culprit"
-                  " FROM warnings WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)",
-                  "iii", (int64_t)mirror->holder, (int64_t)HOLDER_LEADER, (int64_t)mirror->published->member);
+    struct sql_stmt *s = sql_query(
+        sql,
+        "SELECT id, type_code, node_id, entity, part, last_message, advice, status, escalation, culprit, peers"
+        " FROM warnings WHERE holder = ?1 AND (?1 = ?2 OR node_id = ?3)",
+        "iii", (int64_t)mirror->holder, (int64_t)HOLDER_LEADER, (int64_t)mirror->published->member);
     mirror->row_count = 0;
     while (sql_next(s)) {
         mirror->rows = arena_grow(arena, mirror->rows, mirror->row_count, sizeof *mirror->rows);
@@ -62,7 +63,8 @@ static int load_rows(struct sql *sql, struct mirror *mirror, struct error *err)
                          .escalation = sql_int(s, 8),
                          .key = make_key(arena, sql_int(s, 1), sql_int(s, 2), sql_text(s, 3), sql_text(s, 4)),
                          .cause = arena_strdup(arena, sql_text(s, 5)),
-                         .fix = arena_strdup(arena, sql_text(s, 6)),
+                         .advice = warning_column_advice(s, 6, arena),
+                         .peers = arena_strdup(arena, sql_text(s, 10)),
                          .culprit = arena_strdup(arena, sql_text(s, 9)),
                          .resolved = sql_int(s, 7) == WARNING_RESOLVED};
     }
@@ -90,7 +92,7 @@ static int compare_condition(struct sql *sql, struct mirror *mirror, const Covey
     int64_t members = 1;
     if (row != NULL) {
         if (!row->published && (row->resolved || !str_eq(row->cause, one->cause) ||
-                                !str_eq(row->fix, advice_text(one->advice, &mirror->arena)) ||
+                                !advice_equal(row->advice, one->advice) || !str_eq(row->peers, one->peers) ||
                                 row->escalation != one->escalation || !str_eq(row->culprit, one->culprit))) {
             add_change(mirror, row->id, one);
         }
@@ -131,6 +133,7 @@ static int find_changes(struct sql *sql, void *ud, struct error *err)
     return STATUS_OK;
 }
 
+/* An acknowledgement does not cover a worse stage. */
 static int apply_change(struct sql *sql, struct mirror *mirror, const struct change *change, int64_t now_ns,
                         struct error *err)
 {
@@ -140,37 +143,24 @@ static int apply_change(struct sql *sql, struct mirror *mirror, const struct cha
         return sql_exec(sql, err, "UPDATE warnings SET status = ?2, last_seen_date = ?3 WHERE id = ?1", "iii",
                         change->id, (int64_t)WARNING_RESOLVED, now_ns);
     }
+    const ProtobufCBinaryData advice = advice_pack(one->advice, &mirror->arena);
     if (change->id != 0) {
         return sql_exec(sql, err,
                         "UPDATE warnings SET count = count + (status = ?5), last_seen_date = ?2, last_message = ?3,"
-                        " fix = ?4, status = CASE status WHEN ?5 THEN ?6 ELSE status END WHERE id = ?1",
-                        "iissii", change->id, now_ns, one->cause, advice_text(one->advice, &mirror->arena),
-                        (int64_t)WARNING_RESOLVED, (int64_t)WARNING_NEW);
+                        " advice = ?4, fix = '', culprit = ?7, peers = ?8, escalation = ?9,"
+                        " status = CASE WHEN status = ?5 OR ?9 > escalation THEN ?6 ELSE status END WHERE id = ?1",
+                        "iisbiissi", change->id, now_ns, one->cause, advice.data, advice.len, (int64_t)WARNING_RESOLVED,
+                        (int64_t)WARNING_NEW, one->culprit, one->peers, (int64_t)one->escalation);
     }
     uuid_new(uuid);
     return sql_exec(sql, err,
                     "INSERT INTO warnings (uuid, node_id, project_id, type_code, entity_type, entity, part, holder,"
-                    " first_seen_date, last_seen_date, last_message, fix) VALUES (?1, nullif(?2, 0),"
-                    " (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?8, ?9, ?9, ?10, ?11)",
-                    "sisisssiiss", uuid, (int64_t)one->member, one->project, one->kind,
+                    " first_seen_date, last_seen_date, last_message, advice, culprit, peers, escalation)"
+                    " VALUES (?1, nullif(?2, 0), (SELECT id FROM projects WHERE name = ?3), ?4, ?5, ?6, ?7, ?8, ?9, ?9,"
+                    " ?10, ?11, ?12, ?13, ?14)",
+                    "sisisssiisbssi", uuid, (int64_t)one->member, one->project, one->kind,
                     str_empty(one->entity) ? "" : "url", one->entity, one->part, (int64_t)mirror->holder, now_ns,
-                    one->cause, advice_text(one->advice, &mirror->arena));
-}
-
-/* After apply_change(). An acknowledgement does not cover a worse stage. */
-static int apply_stage(struct sql *sql, const struct change *change, struct error *err)
-{
-    const Covey__Internal__V1__Condition *one = change->condition;
-    if (sql_exec(sql, err,
-                 "UPDATE warnings SET culprit = ?2 WHERE id = coalesce(nullif(?1, 0), last_insert_rowid())"
-                 " AND culprit <> ?2",
-                 "is", change->id, one->culprit) != STATUS_OK) {
-        return (int)err->code;
-    }
-    return sql_exec(sql, err,
-                    "UPDATE warnings SET status = CASE WHEN ?2 > escalation THEN ?3 ELSE status END, escalation = ?2"
-                    " WHERE id = coalesce(nullif(?1, 0), last_insert_rowid()) AND escalation <> ?2",
-                    "iii", change->id, (int64_t)one->escalation, (int64_t)WARNING_NEW);
+                    one->cause, advice.data, advice.len, one->culprit, one->peers, (int64_t)one->escalation);
 }
 
 static int write_changes(struct sql *sql, void *ud, struct buf *result, struct error *err)
@@ -181,9 +171,7 @@ static int write_changes(struct sql *sql, void *ud, struct buf *result, struct e
         return (int)err->code;
     }
     for (size_t i = 0; i < mirror->change_count; i++) {
-        const struct change *change = &mirror->changes[i];
-        if (apply_change(sql, mirror, change, now_ns, err) != STATUS_OK ||
-            (change->condition != NULL && apply_stage(sql, change, err) != STATUS_OK)) {
+        if (apply_change(sql, mirror, &mirror->changes[i], now_ns, err) != STATUS_OK) {
             return (int)err->code;
         }
     }

@@ -4,7 +4,6 @@
 #include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/cluster_calls.h"
-#include "server/model/advice.h"
 
 #include <stdatomic.h>
 
@@ -34,7 +33,8 @@ static Covey__Internal__V1__PublishConditionsRequest *build_request(bool by_lead
         out->entity = (char *)condition_url(one, arena);
         out->part = (char *)one->part;
         out->cause = (char *)one->cause;
-        out->advice = str_empty(one->fix) ? NULL : advise(arena, "%s", one->fix);
+        out->advice = one->advice;
+        out->peers = (char *)one->peers;
         out->escalation = one->escalation;
         out->culprit = (char *)one->culprit;
         request->conditions[request->n_conditions++] = out;

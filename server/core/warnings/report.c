@@ -21,6 +21,8 @@ int warnings_report(struct daemon *daemon, const struct warning *warning, struct
     request.message = (char *)(uintptr_t)warning->message;
     request.project = (char *)(uintptr_t)(warning->project != NULL ? warning->project : "");
     request.entity = (char *)(uintptr_t)(warning->entity_url != NULL ? warning->entity_url : "");
+    request.advice = warning->advice;
+    request.culprit = (char *)(warning->culprit != NULL ? warning->culprit : "");
     struct rpc_channel *self = member_channel(daemon, request.member, err);
     if (self == NULL) {
         return err->code;
@@ -48,6 +50,8 @@ static int report_warning(struct rpc_call *call, const Covey__Internal__V1__Repo
                                            .member = request->member,
                                            .project = request->project[0] != '\0' ? request->project : NULL,
                                            .entity_url = request->entity[0] != '\0' ? request->entity : NULL,
+                                           .advice = request->advice,
+                                           .culprit = str_empty(request->culprit) ? NULL : request->culprit,
                                            .message = request->message}};
     if (condition_kind(in.warning.kind) == NULL) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "kind: no warning has the number %lld",

@@ -65,25 +65,32 @@ static int write_row(struct sql *sql, const struct warning *warning, int64_t now
         key.type, key.entity, now_ns, message);
 }
 
+/* A blocked leader raises warnings without advice, and its schema may lack those columns. */
 int warning_raise(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
 {
     struct key key;
     int64_t id = 0;
-    AUTO(arena_clear) struct arena arena;
-    arena_init(&arena);
-    const char *fix = warning->advice != NULL ? advice_text(warning->advice, &arena) : warning->fix;
-    const bool has_fix = fix != NULL, has_culprit = warning->culprit != NULL;
     if (write_row(sql, warning, now_ns, err) != STATUS_OK) {
         return (int)err->code;
     }
-    if (!has_fix && !has_culprit) {
+    if (warning->advice == NULL && warning->culprit == NULL && warning->peers == NULL) {
         return STATUS_OK;
     }
-    if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK ||
-        (has_fix && sql_exec(sql, err, "UPDATE warnings SET fix = ?2 WHERE id = ?1", "is", id, fix) != STATUS_OK)) {
+    if (key_of(sql, warning, &key, err) != STATUS_OK || find(sql, warning, &key, &id, err) != STATUS_OK) {
         return (int)err->code;
     }
-    return has_culprit ? sql_exec(sql, err, "UPDATE warnings SET culprit = ?2 WHERE id = ?1", "is", id, warning->culprit) : STATUS_OK;
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    const ProtobufCBinaryData advice = advice_pack(warning->advice, &arena);
+    return sql_exec(sql, err, "UPDATE warnings SET fix = '', advice = ?2, culprit = coalesce(?3, ''), peers = coalesce(?4, '') WHERE id = ?1",
+                    "ibss", id, advice.data, advice.len, warning->culprit, warning->peers);
+}
+
+Advice *warning_column_advice(struct sql_stmt *row, int column, struct arena *arena)
+{
+    ProtobufCBinaryData packed = {};
+    packed.data = (uint8_t *)sql_blob(row, column, &packed.len);
+    return advice_unpack(packed, arena);
 }
 
 int warning_resolve(struct sql *sql, const struct warning *warning, int64_t now_ns, struct error *err)
@@ -121,9 +128,9 @@ int warnings_drop(struct sql *sql, const char *url, struct error *err)
 
 int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t project, struct error *err)
 {
-    /* A warning's own fix has the former name. The kind's fix takes the name from the URL. */
+    /* A warning's own advice has the former name. That of its kind takes the name from the URL. */
     if ((!str_eq(url, to) &&
-         sql_exec(sql, err, "UPDATE warnings SET fix = '' WHERE entity_type = 'url' AND entity = ?1 AND holder = ?2", "si",
+         sql_exec(sql, err, "UPDATE warnings SET fix = '', advice = x'' WHERE entity_type = 'url' AND entity = ?1 AND holder = ?2", "si",
                   url, (int64_t)HOLDER_DATABASE) != STATUS_OK)) {
         return (int)err->code;
     }

@@ -16,10 +16,9 @@ struct warning {
     uint64_t entity_member; /* the entity is this member (it may be renamed), or 0 and … */
     const char *entity_url; /* … a URL below /1.0, NULL = none */
     const char *message; /* replaces the last one */
-    const char *fix;     /* replaces the last one; "" selects the kind's. NULL for a kind that never has its own */
-    struct Covey__V1__Advice *advice; /* replaces the last one; NULL selects the kind's */
-    const char *culprit; /* likewise; see struct condition */
-    const char *peers;
+    /* See struct condition. Unless all three are NULL, they replace the stored ones. Empty advice selects the kind's. */
+    struct Covey__V1__Advice *advice;
+    const char *culprit, *peers;
 };
 
 /* ---- store.c: within a write ---- */
@@ -35,6 +34,8 @@ int warnings_drop(struct sql *sql, const char *url, struct error *err);
 int warnings_follow(struct sql *sql, const char *url, const char *to, int64_t project, struct error *err);
 /* When a member is removed: the stored warnings that blame it stay, but no longer name it. */
 int warnings_forget_member(struct sql *sql, const char *member, struct arena *arena, struct error *err);
+/* The column warnings.advice of a row; NULL if the row has none of its own. */
+struct Covey__V1__Advice *warning_column_advice(struct sql_stmt *row, int column, struct arena *arena);
 /* warning_raise and warning_resolve as writes of their own, on the leader; failures are logged. */
 void warnings_raise(struct daemon *daemon, const struct warning *warning);
 void warnings_resolve(struct daemon *daemon, const struct warning *warning);

@@ -7,6 +7,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
 
 #include <stdatomic.h>
 #include <stdio.h>
@@ -230,7 +231,9 @@ static void report_failures(const struct run *run)
         if (receiver->problem != NULL) {
             one.part = arena_printf(arena, "%s ", receiver->name);
             one.cause = arena_printf(arena, "The receiver %s is invalid: %s.", receiver->name, receiver->problem);
-            one.fix = "Correct the receiver's settings with \"covey alert set\", or remove the receiver.";
+            one.advice = advise(
+                arena, "Correct the receiver's settings with %p, or remove the receiver.",
+                ACTION(arena, ALERT_SET, .name = receiver->name, .config = {{READER_CHOOSES, .placeholder = "VALUE"}}));
             list[count++] = one;
         }
     }
@@ -243,8 +246,8 @@ static void report_failures(const struct run *run)
                 arena, "The receiver %s (%s) gets no %s: %s.", receiver->name,
                 receiver->type == RECEIVER_EMAIL ? destination->address : receiver_destination(receiver, arena),
                 receiver->type == RECEIVER_HEARTBEAT ? "heartbeats" : "alerts", kept.list[i].reason);
-            one.fix = arena_printf(arena, "Repair the receiver or its settings, and run \"covey alert test %s\".",
-                                   receiver->name);
+            one.advice = advise(arena, "Repair the receiver or its settings, and run %p.",
+                                ACTION(arena, ALERT_TEST, .name = receiver->name));
             list[count++] = one;
         }
     }

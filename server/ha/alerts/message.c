@@ -5,6 +5,7 @@
 #include "proto/core/time_text.h"
 #include "proto/rpc/codec.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/advice.h"
 
 #include <stdcountof.h>
 #include <stdio.h>
@@ -315,7 +316,7 @@ static void add_steps(struct buf *text, const Covey__V1__Incident *incident, siz
 {
     for (size_t i = first; i < end; i++) {
         buf_printf(text, "  %s%s\n",
-                   incident->steps[i]->destructive ? CONDITION_LAST_RESORT : "Fix: ", incident->steps[i]->text);
+                   incident->steps[i]->destructive ? LAST_RESORT_LABEL : "Fix: ", incident->steps[i]->text);
     }
 }
 

@@ -15,6 +15,7 @@
 #include "server/core/base/timestamp.h"
 #include "server/ha/health/outage_report.h"
 #include "server/ha/health/ready.h"
+#include "server/model/advice.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -157,7 +158,7 @@ static Covey__V1__AlertMessage *describe(const char *state, const struct outage_
             arena_printf(arena, "%s %s", alert->description, outage_report_join_effects(report, arena)), arena);
     }
     alert->fix =
-        lasts ? "Run \"covey status\" there. Repair its network, or bring the voters back. " CONDITION_LAST_RESORT
+        lasts ? "Run \"covey status\" there. Repair its network, or bring the voters back. " LAST_RESORT_LABEL
                 "If the voters are lost for good, run \"covey admin cluster rescue\". That gives up the changes which "
                 "only they have."
               : "";

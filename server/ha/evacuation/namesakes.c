@@ -3,6 +3,8 @@
 #include "server/agent/system/conditions.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
+#include "server/services/instances/admission/move_check.h"
 #include "server/services/instances/admission/nics.h"
 #include "steps.h"
 
@@ -21,6 +23,29 @@ struct namesakes {
     size_t count;
 };
 
+/* Sets *advice only if a move would end the conflict. On a network that spans the members, none does. */
+static int advise_move(struct sql *sql, const struct instance *instance, Advice **advice, struct arena *arena,
+                       struct error *err)
+{
+    struct placement_query query;
+    if (move_check_decide(sql, instance, &query, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    for (const struct placement_member *member = query.members; member < query.members + query.count; member++) {
+        struct instance there = *instance;
+        there.member = member->id;
+        if (member->id != instance->member && move_check_accepts(member) &&
+            instance_check_new_addresses(sql, &there, NULL, &there.expanded.devices, arena, ERROR_IGNORED) ==
+                STATUS_OK) {
+            *advice = advise(arena, "Rename one of the two instances, or run %p.",
+                             ACTION(arena, MOVE, .project = instance->project, .instance = instance->name,
+                                    .member = member->name, .flags = "stateless"));
+            break;
+        }
+    }
+    return STATUS_OK;
+}
+
 static int check_instance(struct sql *sql, int64_t id, struct namesakes *in, struct error *err)
 {
     struct instance *instance = NULL;
@@ -33,6 +58,10 @@ static int check_instance(struct sql *sql, int64_t id, struct namesakes *in, str
         *err = conflict;
         return status;
     }
+    Advice *advice = NULL;
+    if (advise_move(sql, instance, &advice, &in->arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
     in->found = arena_grow(&in->arena, in->found, in->count, sizeof *in->found);
     in->found[in->count++] =
         (struct condition){.kind = WARNING_NAME_CONFLICT,
@@ -40,6 +69,7 @@ static int check_instance(struct sql *sql, int64_t id, struct namesakes *in, str
                            .project = instance->project,
                            .name = instance->name,
                            .by_leader = true,
+                           .advice = advice,
                            .member = instance->member,
                            .cause = arena_printf(&in->arena, "It conflicts with an instance of the same name on %s: %s",
                                                  instance->member_name, conflict.text)};

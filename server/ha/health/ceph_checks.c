@@ -6,6 +6,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
+#include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "server/services/ceph/ceph.h"
 #include "server/services/pools/pools.h"
@@ -67,12 +68,13 @@ static void publish_answers(const struct question *questions, size_t pool_count,
     for (size_t i = 0; i < pool_count; i++) {
         const struct ceph_complaint *complaint = &questions[questions[i].first].complaint;
         if (complaint->cause != NULL) {
-            findings_add(&findings, (struct condition){.kind = WARNING_CEPH,
-                                                       .object = CONDITION_POOL,
-                                                       .name = questions[i].pool->name,
-                                                       .cause = complaint->cause,
-                                                       .fix = complaint->fix,
-                                                       .escalation = (int)complaint->stage});
+            findings_add(&findings, (struct condition){
+                                        .kind = WARNING_CEPH,
+                                        .object = CONDITION_POOL,
+                                        .name = questions[i].pool->name,
+                                        .cause = complaint->cause,
+                                        .advice = complaint->fix != NULL ? advise(arena, "%s", complaint->fix) : NULL,
+                                        .escalation = (int)complaint->stage});
         }
     }
     for (size_t i = 0; i < questions[pool_count].daemon_count; i++) {

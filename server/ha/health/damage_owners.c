@@ -1,10 +1,9 @@
 /* See damage_owners.h. */
 #include "damage_owners.h"
 
-#include "server/core/base/advice.h"
 #include "server/ha/incidents/incidents.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/pools/users.h"
 #include "space_checks.h"
 
@@ -43,31 +42,32 @@ static const char *describe_file(const struct owned_file *one, struct arena *are
                         in_default ? "" : "/", user->name);
 }
 
-/* Returns "" for an instance or a volume itself. */
-static const char *advise_deletion(const struct owned_file *one, struct arena *arena)
+/* Returns NULL for an instance or a volume itself. */
+static Advice *advise_deletion(const struct owned_file *one, struct arena *arena)
 {
     const Covey__V1__PoolUser *user = one->user;
     if (is_in_hidden_copy(one)) {
-        return " A hidden copy is replaced by the next replica update or backup of its instance.";
+        return PLAIN_ADVICE("A hidden copy is replaced by the next replica update or backup of its instance.");
     }
-    const char *name = advice_word(user->name, arena), *project = project_option(user->project, arena);
     if (str_eq(user->type, "image")) {
-        return arena_printf(arena, " Delete the image with \"covey image delete %.*s%s\", and import it again.",
-                            FINGERPRINT_SHORT, user->name, project);
+        return advise(arena, "Delete the image with %p, and import it again.",
+                      ACTION(arena, IMAGE_DELETE, .project = user->project,
+                             .name = arena_printf(arena, "%.*s", FINGERPRINT_SHORT, user->name)));
     }
     if (str_eq(user->type, "replica")) {
-        const char *owner = user->custom ? "INSTANCE" : name;
-        return arena_printf(
-            arena,
-            " If %s itself is sound, delete all its replicas with \"covey config set %s " REPLICA_MEMBERS
-            "=0%s\". It cannot fail over until you set that key again, after the scrub.",
-            user->name, owner, project);
+        return advise(arena,
+                      "If %s itself is sound, delete all its replicas with %p. It cannot fail over until you set that "
+                      "key again, after the scrub.",
+                      user->name,
+                      ACTION(arena, CONFIG_SET, .project = user->project,
+                             .instance = user->custom ? READER_CHOOSES : user->name,
+                             .config = {{REPLICA_MEMBERS, "0"}}));
     }
     if (str_eq(user->type, "snapshot") || str_eq(user->type, "lost-copy")) {
-        return arena_printf(arena, " Save what you need from the damaged copy, and run %s.",
-                            space_deletion_command(one->pool, user, one->target, arena));
+        return advise(arena, "Save what you need from the damaged copy, and run %p.",
+                      space_deletion_action(one->pool, user, one->target, arena));
     }
-    return "";
+    return NULL;
 }
 
 static void add_unless_listed(struct name_list *list, const char *text)
@@ -87,7 +87,7 @@ int damage_owners_find(struct sql *sql, const struct member_disks *member, size_
     const size_t count = report->n_damaged_files;
     struct name_list files = {.items = arena_alloc(arena, (count + 1) * sizeof(void *))};
     struct pool_users users;
-    *out = (struct damage_owners){.cause = "", .deletions = ""};
+    *out = (struct damage_owners){.cause = ""};
     if (count == 0) {
         return STATUS_OK;
     }
@@ -97,16 +97,15 @@ int damage_owners_find(struct sql *sql, const struct member_disks *member, size_
     for (size_t i = 0; i < count; i++) {
         const Covey__Internal__V1__DamagedFile *file = report->damaged_files[i];
         const struct pool_user *user = pool_users_find(&users, file->volume, file->in_image);
-        const struct owned_file one = {
-            .file = file,
-            .user = user != NULL ? &user->shown : NULL,
-            .pool = member->request.pools[index]->name,
-            .target = daemon_clustered(the_daemon) ? arena_printf(arena, " --target %s", member->name) : ""};
-        const char *deletion = advise_deletion(&one, arena);
+        const struct owned_file one = {.file = file,
+                                       .user = user != NULL ? &user->shown : NULL,
+                                       .pool = member->request.pools[index]->name,
+                                       .target = daemon_clustered(the_daemon) ? member->name : NULL};
+        const Advice *deletion = advise_deletion(&one, arena);
         add_unless_listed(&files, describe_file(&one, arena));
-        out->has_originals = out->has_originals || str_empty(deletion);
-        if (strstr(out->deletions, deletion) == NULL) {
-            out->deletions = arena_printf(arena, "%s%s", out->deletions, deletion);
+        out->has_originals = out->has_originals || deletion == NULL;
+        if (deletion != NULL) {
+            out->deletions = advice_join(out->deletions, " ", deletion, arena);
         }
     }
     out->cause =

@@ -3,13 +3,13 @@
 #define COVEY_SERVER_HEALTH_DAMAGE_OWNERS_H
 
 #include "disk_survey.h"
+#include "server/model/advice.h"
 #include "storage/sql.h"
 
-/* Each is "", or sentences that begin with a space. */
 struct damage_owners {
-    const char *cause;
-    const char *deletions; /* of snapshots, replicas and other copies */
-    bool has_originals;    /* an instance or a volume itself is damaged */
+    const char *cause;  /* "", or sentences that begin with a space */
+    Advice *deletions;  /* of snapshots, replicas and other copies; may be NULL */
+    bool has_originals; /* an instance or a volume itself is damaged */
 };
 
 /* `index` selects one of the member's pools. */

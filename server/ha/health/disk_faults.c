@@ -4,6 +4,7 @@
 #include "damage_owners.h"
 #include "server/core/warnings/warnings.h"
 #include "server/ha/incidents/incidents.h"
+#include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/disk_states.h"
 #include "server/services/volumes/replica_rows.h"
@@ -17,7 +18,8 @@ struct fault {
     const char *key;
     const StorageDevice *device;            /* the entry with the worst state */
     const Covey__V1__StorageHealth *health; /* that has it */
-    struct name_list details, fixes;
+    struct name_list details;
+    Advice *advice;
     bool *affects; /* for each of the member's reports */
 };
 
@@ -163,7 +165,9 @@ static void add_fault(struct faults *faults, const struct member_disks *member, 
     }
     fault->affects[report] = true;
     add_once(&fault->details, device->detail, arena);
-    add_once(&fault->fixes, device->fix, arena);
+    const bool needs_rescue = member->rescue != NULL && device->fix == member->rescue->text;
+    fault->advice =
+        advice_join(fault->advice, " ", needs_rescue ? member->rescue : advise(arena, "%s", device->fix), arena);
 }
 
 static const char *name_device(const StorageDevice *device, struct arena *arena)
@@ -202,9 +206,9 @@ static const char *name_survivors(const struct fault *fault, struct arena *arena
                : arena_printf(arena, " Serial numbers of the remaining disks: %s.", name_list_join(&serials, arena));
 }
 
-static const char *advise_on(const struct member_disks *member, const char *fix, struct arena *arena)
+static Advice *advise_on(const struct member_disks *member, Advice *advice, struct arena *arena)
 {
-    return daemon_clustered(the_daemon) ? arena_printf(arena, "On %s: %s", member->name, fix) : fix;
+    return daemon_clustered(the_daemon) ? advise(arena, "On %s: %p", member->name, advice) : advice;
 }
 
 /* The condition's object is the oldest pool on the disk, so that one disk is one incident. */
@@ -216,7 +220,7 @@ static int report_fault(struct sql *sql, const struct member_disks *member, cons
                                   .object = CONDITION_HOST,
                                   .part = fault->key,
                                   .member = member->id,
-                                  .fix = advise_on(member, join(&fault->fixes, " ", arena), arena),
+                                  .advice = advise_on(member, fault->advice, arena),
                                   .escalation = device_state_of_name(fault->device->state) >= DEVICE_FAILED};
     struct name_list users = {0};
     struct risks risks;
@@ -243,19 +247,20 @@ static int report_fault(struct sql *sql, const struct member_disks *member, cons
 
 /* ---- lost data ---- */
 
-static const char *advise_recovery(const struct risks *risks, const struct damage_owners *owners, struct arena *arena)
+static Advice *advise_recovery(const struct risks *risks, const struct damage_owners *owners, struct arena *arena)
 {
     if (!str_empty(owners->cause) && !owners->has_originals) {
-        return arena_printf(arena, " " CONDITION_LAST_RESORT "%s", owners->deletions + 1);
+        return last_resort(arena, "%p", owners->deletions);
     }
-    const char *by_replica =
-        " To continue a damaged instance from its replica, run \"covey config set NAME replica.schedule=@never\" and "
-        "\"covey replica promote NAME\"; then set the schedule again.";
-    return arena_printf(arena,
-                        "%s " CONDITION_LAST_RESORT
-                        "Bring damaged instances and volumes back with \"covey backup restore TARGET NAME "
-                        "--in-place\", or delete them. Their present data is then gone.%s",
-                        risks->replicated.count > 0 ? by_replica : "", owners->deletions);
+    const Advice *by_replica =
+        advise(arena, "To continue a damaged instance from its replica, run %p and %p; then set the schedule again.",
+               ACTION(arena, CONFIG_SET, .instance = READER_CHOOSES, .config = {{"replica.schedule", "@never"}}),
+               ACTION(arena, REPLICA_PROMOTE, .instance = READER_CHOOSES));
+    const Advice *by_backup = last_resort(
+        arena, "Bring damaged instances and volumes back with %p, or delete them. Their present data is then gone. %p",
+        ACTION(arena, BACKUP_RESTORE, .backup_target = READER_CHOOSES, .instance = READER_CHOOSES, .flags = "in-place"),
+        owners->deletions);
+    return advise(arena, "%p %p", risks->replicated.count > 0 ? by_replica : NULL, by_backup);
 }
 
 static int report_damage(struct sql *sql, const struct member_disks *member, size_t index, struct findings *findings,
@@ -270,7 +275,7 @@ static int report_damage(struct sql *sql, const struct member_disks *member, siz
     if (read_risks(sql, member, affects, &risks, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    condition.fix = advise_on(member, health->damage_fix, arena);
+    condition.advice = advise_on(member, advise(arena, "%s", health->damage_fix), arena);
     if (index < member->request.n_pools) {
         struct damage_owners owners;
         if (damage_owners_find(sql, member, index, &owners, arena, err) != STATUS_OK) {
@@ -280,7 +285,7 @@ static int report_damage(struct sql *sql, const struct member_disks *member, siz
         condition.name = member->request.pools[index]->name;
         condition.cause = arena_printf(arena, "The storage pool %s has lost data. %s%s", condition.name, health->damage,
                                        str_empty(owners.cause) ? describe_risks(&risks, arena) : owners.cause);
-        condition.fix = arena_printf(arena, "%s%s", condition.fix, advise_recovery(&risks, &owners, arena));
+        condition.advice = advise(arena, "%p %p", condition.advice, advise_recovery(&risks, &owners, arena));
     } else {
         condition.cause = arena_printf(arena, "The disks of the state directory have lost data. %s", health->damage);
     }
@@ -319,7 +324,7 @@ static int keep_unknown(struct sql *sql, const struct member_disks *member, stru
 {
     struct arena *arena = findings->arena;
     struct sql_stmt *rows = sql_query(sql,
-                                      "SELECT type_code, entity, part, last_message, fix, escalation FROM warnings"
+                                      "SELECT type_code, entity, part, last_message, advice, escalation FROM warnings"
                                       " WHERE type_code IN (?1, ?2) AND node_id = ?3 AND status <> ?4",
                                       "iiii", (int64_t)WARNING_DISK_FAULT, (int64_t)WARNING_POOL_DAMAGED,
                                       (int64_t)member->id, (int64_t)WARNING_RESOLVED);
@@ -331,7 +336,7 @@ static int keep_unknown(struct sql *sql, const struct member_disks *member, stru
                                             .part = arena_strdup(arena, sql_text(rows, 2)),
                                             .member = member->id,
                                             .cause = arena_strdup(arena, sql_text(rows, 3)),
-                                            .fix = arena_strdup(arena, sql_text(rows, 4)),
+                                            .advice = warning_column_advice(rows, 4, arena),
                                             .escalation = (int)sql_int(rows, 5)};
         if (is_unknown(member, pool) && !was_found(findings, &condition)) {
             findings_add(findings, condition);

@@ -99,22 +99,25 @@ static const char *find_advice(const Covey__V1__StorageHealth *health, const Cov
 }
 
 /* A host advises only where one of its layers can exchange the disk. */
-static void add_missing_advice(const struct member_disks *member, size_t index, struct arena *arena)
+static void add_missing_advice(struct member_disks *member, size_t index, struct arena *arena)
 {
     const Covey__V1__StorageHealth *health = member->reports[index]->health;
-    const bool clustered = daemon_clustered(the_daemon);
-    const char *rescue =
-        clustered ? arena_printf(arena, "run \"covey cluster evacuate %s\", back up what remains", member->name)
-                  : "back up the instances and volumes";
-    const char *fix = arena_printf(arena,
-                                   "The disk has no mirror, so %s, and then copy the disk to a new one while the host "
-                                   "is off, for example with ddrescue.",
-                                   rescue);
+    if (member->rescue == NULL) {
+        const Advice *saving =
+            daemon_clustered(the_daemon)
+                ? advise(arena, "run %p, back up what remains", ACTION(arena, CLUSTER_EVACUATE, .member = member->name))
+                : PLAIN_ADVICE("back up the instances and volumes");
+        member->rescue = advise(arena,
+                                "The disk has no mirror, so %p, and then copy the disk to a new one while the host is "
+                                "off, for example with ddrescue.",
+                                saving);
+    }
     for (size_t i = 0; i < health->n_devices; i++) {
         Covey__V1__StorageDevice *device = health->devices[i];
         if (device_state_of_name(device->state) >= DEVICE_REBUILDING && str_empty(device->fix)) {
             const char *other = find_advice(health, device);
-            const char *own = device_state_of_name(device->state) == DEVICE_MISSING ? RECONNECT_ADVICE : fix;
+            const char *own =
+                device_state_of_name(device->state) == DEVICE_MISSING ? RECONNECT_ADVICE : member->rescue->text;
             device->fix = (char *)(other != NULL ? other : own);
         }
     }

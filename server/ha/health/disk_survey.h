@@ -6,6 +6,7 @@
 #include "covey/v1/disk_health.rpc.h"
 
 #include "proto/core/core.h"
+#include "server/model/advice.h"
 
 struct member_disks {
     uint64_t id;
@@ -16,6 +17,7 @@ struct member_disks {
     Covey__Internal__V1__DiskReport **reports;
     size_t report_count;
     struct error failure;
+    const Advice *rescue; /* for a disk without a mirror, whose `fix` then points to its text; may be NULL */
 };
 
 struct disk_survey {

@@ -3,10 +3,12 @@
 #include "health.h"
 
 #include "covey/version.h"
+#include "proto/rpc/codec.h"
 #include "server/cluster/members.h"
 #include "server/core/base/levels.h"
 #include "server/core/base/phase.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 
 #include "proto/core/time_units.h"
 #include <inttypes.h>
@@ -29,7 +31,9 @@ static void run_checks(struct problems *problems, bool leads)
     problem->severity = "high";
     problem->location = arena_strdup(problems->arena, name);
     problem->description = (char *)arena_printf(problems->arena, "Some checks could not be run: %s", err.text);
-    problem->fix = "Fix the other problems, and run \"covey doctor\" again.";
+    problem->advice =
+        advise(problems->arena, "Fix the other problems, and run %p again.", ACTION(problems->arena, DOCTOR));
+    problem->fix = advice_text(problem->advice, problems->arena);
 }
 
 int examine_member(struct rpc_call *call, const Covey__V1__DiagnosisRequest *request,
@@ -138,7 +142,9 @@ void doctor_add_quorum(struct problems *problems, size_t voters, size_t answerin
         quorum = (struct condition){
             .kind = WARNING_QUORUM,
             .cause = "No member that answers is a serving leader, so instances, pools and networks were not checked.",
-            .fix = "Run \"covey doctor\" again. If this lasts, check the network between the voters, and their disks."};
+            .advice = advise(problems->arena,
+                             "Run %p again. If this lasts, check the network between the voters, and their disks.",
+                             ACTION(problems->arena, DOCTOR))};
     } else if (!too_few) {
         return;
     }
@@ -213,18 +219,8 @@ static void compare_versions(struct problems *problems, const struct visit *visi
 
 static void copy_problems(struct problems *problems, const Covey__V1__MemberExamination *answer)
 {
-    struct arena *arena = problems->arena;
     for (size_t i = 0; answer != NULL && i < answer->n_problems; i++) {
-        const Covey__V1__Problem *one = answer->problems[i];
-        Covey__V1__Problem *copy = problems_append(problems);
-        copy->check = arena_strdup(arena, one->check);
-        copy->location = arena_strdup(arena, one->location);
-        copy->description = arena_strdup(arena, one->description);
-        copy->fix = arena_strdup(arena, one->fix);
-        copy->entity_url = arena_strdup(arena, one->entity_url);
-        copy->severity = arena_strdup(arena, one->severity);
-        copy->cause_url = arena_strdup(arena, one->cause_url);
-        copy->escalation = one->escalation;
+        *problems_append(problems) = *(Covey__V1__Problem *)codec_copy(&answer->problems[i]->base, problems->arena);
     }
 }
 

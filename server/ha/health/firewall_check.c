@@ -6,6 +6,7 @@
 #include "server/agent/network/firewall/firewall_checks.h"
 #include "server/agent/system/conditions.h"
 #include "server/agent/system/tools.h"
+#include "server/model/advice.h"
 #include "server/model/syntax.h"
 #include "server/services/ceph/ceph.h"
 
@@ -25,7 +26,7 @@ static void examine(struct check *check, const struct firewall_needs *needs, str
     if (firewall_advise(&check->survey, needs, &advice, check->findings.arena)) {
         condition.kind = WARNING_FIREWALL;
         condition.cause = advice.cause;
-        condition.fix = advice.fix;
+        condition.advice = advise(check->findings.arena, "%s", advice.fix);
         findings_add(&check->findings, condition);
     }
 }

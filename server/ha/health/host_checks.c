@@ -30,9 +30,9 @@ static const char *read_setting(const char *path, struct arena *arena)
 }
 
 /* One kind has several causes at once, so each cause is its own part. */
-static void add(struct findings *findings, enum warning_kind kind, const char *cause, const char *fix)
+static void add(struct findings *findings, enum warning_kind kind, const char *cause, Advice *advice)
 {
-    findings_add(findings, (struct condition){.kind = kind, .part = cause, .cause = cause, .fix = fix});
+    findings_add(findings, (struct condition){.kind = kind, .part = cause, .cause = cause, .advice = advice});
 }
 
 static void check_programs(struct findings *findings)
@@ -46,7 +46,7 @@ static void check_programs(struct findings *findings)
         if (!host__has_tool(programs[i].name)) {
             add(findings, WARNING_PROGRAM,
                 arena_printf(findings->arena, "The program %s is not installed.", programs[i].name),
-                arena_printf(findings->arena, "Run \"apt install %s\".", programs[i].package));
+                advise(findings->arena, "Run \"apt install %s\".", programs[i].package));
         }
     }
 }
@@ -60,9 +60,8 @@ static void check_namespaces(struct findings *findings)
         if (strtol(read_setting(path, arena), NULL, 10) == 0) {
             add(findings, WARNING_KERNEL,
                 arena_printf(arena, "The kernel allows no %s namespaces, which containers need.", kinds[i]),
-                arena_printf(arena,
-                             "Run \"sysctl user.max_%s_namespaces=65536\", and keep the setting in /etc/sysctl.d.",
-                             kinds[i]));
+                advise(arena, "Run \"sysctl user.max_%s_namespaces=65536\", and keep the setting in /etc/sysctl.d.",
+                       kinds[i]));
         }
     }
 }
@@ -71,12 +70,12 @@ static void check_confinement(struct findings *findings, const struct host_kerne
 {
     if (*read_setting("/proc/sys/kernel/seccomp/actions_avail", findings->arena) == '\0') {
         add(findings, WARNING_KERNEL, "The kernel has no seccomp filters, which containers need.",
-            "Boot a kernel with CONFIG_SECCOMP_FILTER, such as Debian's.");
+            PLAIN_ADVICE("Boot a kernel with CONFIG_SECCOMP_FILTER, such as Debian's."));
     }
     if (kernel->apparmor == APPARMOR_UNUSABLE && !kernel->user_namespace) {
         add(findings, WARNING_PROGRAM,
             "The program apparmor_parser is not installed, so containers run without an AppArmor profile.",
-            "Run \"apt install apparmor\", and restart the daemon and then the containers.");
+            PLAIN_ADVICE("Run \"apt install apparmor\", and restart the daemon and then the containers."));
     }
 }
 
@@ -103,7 +102,7 @@ static void check_controllers(struct findings *findings, const struct host_kerne
             add(findings, WARNING_KERNEL,
                 arena_printf(arena, "The cgroup controller %s, which %s needs, is unavailable.", name,
                              controllers[i].key),
-                arena_printf(arena, "Boot without cgroup_disable=%s. In a container, delegate the controller.", name));
+                advise(arena, "Boot without cgroup_disable=%s. In a container, delegate the controller.", name));
         }
     }
 }
@@ -139,8 +138,8 @@ static void check_networking(struct findings *findings, bool probe)
         if (lacking[i]) {
             add(findings, WARNING_KERNEL,
                 arena_printf(arena, "The kernel lacks %s, which %s need.", module, features[i].users),
-                arena_printf(arena, "Run \"modprobe %s\". If that fails after a kernel upgrade, %s.", module,
-                             advice_for_reboot(arena)));
+                advise(arena, "Run \"modprobe %s\". If that fails after a kernel upgrade, %p.", module,
+                       advice_for_reboot(arena)));
         }
     }
 }
@@ -152,11 +151,11 @@ static void check_id_range(struct findings *findings)
     const char *cause = "/etc/subuid and /etc/subgid give root no range of at least 65536 IDs, so the default range is "
                         "used without being reserved.";
     if (id_reservation_plan("/etc", findings->arena, &missing, &err) != STATUS_OK) {
-        add(findings, WARNING_ID_RANGE, cause, arena_printf(findings->arena, "%s.", err.text));
+        add(findings, WARNING_ID_RANGE, cause, advise(findings->arena, "%s.", err.text));
     } else if (missing.line != NULL) {
         add(findings, WARNING_ID_RANGE, cause,
-            arena_printf(findings->arena, "Run \"coveyd reserve-ids\" on that host. It adds the line %s to both files.",
-                         missing.line));
+            advise(findings->arena, "Run \"coveyd reserve-ids\" on that host. It adds the line %s to both files.",
+                   missing.line));
     }
 }
 
@@ -182,10 +181,10 @@ static void check_disk(struct findings *findings)
                                        findings->arena,
                                        "The file system of %s %s, so this member may fail to store and apply changes.",
                                        the_daemon->dir, state),
-                                   .fix = arena_printf(findings->arena,
-                                                       "Repair or enlarge the file system, or free some space; \"du "
-                                                       "-xh --max-depth=2 %s\" shows what covey uses.",
-                                                       the_daemon->dir)});
+                                   .advice = advise(findings->arena,
+                                                    "Repair or enlarge the file system, or free some space; \"du "
+                                                    "-xh --max-depth=2 %s\" shows what covey uses.",
+                                                    the_daemon->dir)});
     }
 }
 

@@ -6,6 +6,7 @@
 #include "server/core/operations/job_list.h"
 #include "server/core/operations/job_report.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
 
 enum {
     CHECK_MS = 5 * 1000,
@@ -64,10 +65,9 @@ static int add_delay(struct sql *sql, const struct job_report *job, struct findi
         .by_leader = true,
         .cause =
             arena_printf(arena, "%s keeps %s waiting", name_owner(job, arena), name_work(job->delayed.kind, arena)),
-        .fix = job->owner.may_cancel
-                   ? arena_printf(arena, "Wait for that operation, or cancel it with \"covey operation delete %s\".",
-                                  job->owner.operation)
-                   : NULL};
+        .advice = job->owner.may_cancel ? advise(arena, "Wait for that operation, or cancel it with %p.",
+                                                 ACTION(arena, OPERATION_DELETE, .name = job->owner.operation))
+                                        : NULL};
     if (object.name != NULL) {
         findings_add(findings, condition);
     }

@@ -4,6 +4,7 @@
 #include "server/agent/system/conditions.h"
 #include "server/core/base/view.h"
 #include "server/core/listener/listener.h"
+#include "server/model/advice.h"
 #include "server/model/known_hosts.h"
 
 #include <arpa/inet.h>
@@ -86,7 +87,7 @@ void check_loopback(struct arena *arena)
     if (ip != NULL) {
         condition.cause = arena_printf(
             arena, "No other host can connect to this member, because it has resolved its name %s to %s.", name, ip);
-        condition.fix = arena_printf(
+        condition.advice = advise(
             arena, "In /etc/hosts on %s, give %s the host's real address, and run \"systemctl restart covey\" there.",
             self->name, name);
         condition_set(&condition);

@@ -1,10 +1,9 @@
 /* Finds the `-lost` copies that no warning about their failover names any more. Runs on the leader. */
 #include "health.h"
 
-#include "server/core/base/advice.h"
 #include "server/core/base/quota.h"
 #include "server/core/warnings/list.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "server/services/volumes/volumes.h"
 
@@ -21,14 +20,13 @@ static int check_volume(struct sql *sql, int64_t id, struct findings *findings, 
     if (count > 0) {
         return STATUS_OK;
     }
-    const char *fix =
-        arena_printf(arena,
-                     "Copy the files that you need. This report ends when you delete the volume, or attach it to an "
-                     "instance. " CONDITION_LAST_RESORT
-                     "When you need nothing more from it, run \"covey storage volume delete %s %s --target %s%s\". "
-                     "That deletes its files, snapshots and local backups.",
-                     advice_word(volume->pool, arena), advice_word(volume->name, arena), volume->member_name,
-                     project_option(volume->project, arena));
+    Advice *advice = advise(
+        arena,
+        "Copy the files that you need. This report ends when you delete the volume, or attach it to an instance. %p",
+        last_resort(arena,
+                    "When you need nothing more from it, run %p. That deletes its files, snapshots and local backups.",
+                    ACTION(arena, VOLUME_DELETE, .project = volume->project, .pool = volume->pool,
+                           .volume = volume->name, .member = volume->member_name)));
     findings_add(findings,
                  (struct condition){.kind = WARNING_LOST_COPY,
                                     .object = CONDITION_VOLUME,
@@ -39,7 +37,7 @@ static int check_volume(struct sql *sql, int64_t id, struct findings *findings, 
                                     .member = volume->member,
                                     .cause = "The failure of its member has left this old copy of a volume behind. It "
                                              "may have data that no other copy has, and takes disk space",
-                                    .fix = fix});
+                                    .advice = advice});
     return STATUS_OK;
 }
 
@@ -89,22 +87,23 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
                                  "surviving copy of that data, and takes disk space",
                                  sql_text(row, 4));
         }
-        const char *lost_disk = NULL;
+        Advice *lost_disk = NULL;
         if (warnings_advise_lost_disk(sql, sql_text(row, 0), sql_text(row, 1), arena, &lost_disk, err) != STATUS_OK) {
             sql_done(row, ERROR_IGNORED);
             return (int)err->code;
         }
-        const char *fix =
+        Advice *advice =
             lost_disk == NULL
                 ? NULL
-                : arena_printf(arena,
-                               "%s " CONDITION_LAST_RESORT "Run \"covey delete %s%s\". That deletes whatever is left "
-                               "of its files, snapshots and backups, but not its custom volumes.",
-                               lost_disk, sql_text(row, 1), project_option(sql_text(row, 0), arena));
+                : advise(arena, "%p %p", lost_disk,
+                         last_resort(arena,
+                                     "Run %p. That deletes whatever is left of its files, snapshots and backups, but "
+                                     "not its custom volumes.",
+                                     ACTION(arena, DELETE, .project = sql_text(row, 0), .instance = sql_text(row, 1))));
         findings_add(findings,
                      (struct condition){.kind = WARNING_LOST_COPY,
                                         .object = CONDITION_INSTANCE,
-                                        .fix = fix,
+                                        .advice = advice,
                                         .project = arena_strdup(arena, sql_text(row, 0)),
                                         .name = arena_strdup(arena, sql_text(row, 1)),
                                         .by_leader = true,

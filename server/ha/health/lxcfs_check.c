@@ -2,6 +2,7 @@
 #include "lxcfs_check.h"
 
 #include "server/agent/system/lxcfs.h"
+#include "server/model/advice.h"
 
 /* The unit of lxcfs does not start inside a container, for which systemd creates this file. */
 static bool host_is_container(void)
@@ -18,6 +19,6 @@ void check_lxcfs(struct findings *findings)
                          .part = "lxcfs",
                          .cause = "lxcfs is installed but not running, so containers see the host's memory, CPUs and "
                                   "uptime in /proc.",
-                         .fix = "Run \"systemctl restart lxcfs\", and then restart the containers."});
+                         .advice = PLAIN_ADVICE("Run \"systemctl restart lxcfs\", and then restart the containers.")});
     }
 }

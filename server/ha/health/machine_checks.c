@@ -1,6 +1,7 @@
 /* The leader's checks of the members that have virtual machines. */
 #include "health.h"
 
+#include "server/model/advice.h"
 #include "server/services/placement/candidates.h"
 
 #include <inttypes.h>
@@ -23,7 +24,7 @@ static void check_member(struct findings *findings, const struct placement_membe
                                        "Its running virtual machines may use more than its %" PRId64
                                        " MiB of memory. The kernel would then kill one.",
                                        machines->capacity_bytes / BYTES_PER_MIB);
-        condition.fix = "Move or stop a machine, or lower its limits.memory.";
+        condition.advice = PLAIN_ADVICE("Move or stop a machine, or lower its limits.memory.");
         findings_add(findings, condition);
     }
 }

@@ -10,10 +10,11 @@
 #include "server/core/warnings/warnings.h"
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/suspension.h"
+#include "server/model/advice.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/run/power.h"
 
-#define RESTORED_AUTOMATICALLY "No action is needed: covey restores the member automatically."
+#define RESTORED_AUTOMATICALLY PLAIN_ADVICE("No action is needed: covey restores the member automatically.")
 
 /* A member that is offline or evacuated. */
 struct absent {
@@ -45,26 +46,26 @@ static const char *describe_stranded(const struct absent *member, struct arena *
         member->name);
 }
 
-static const char *advise_stranded(const struct absent *member, struct arena *arena)
+static Advice *advise_stranded(const struct absent *member, struct arena *arena)
 {
     if (member->restored_automatically) {
-        return member->online
-                   ? RESTORED_AUTOMATICALLY
-                   : arena_printf(arena, "Bring %s back; covey then restores it automatically.", member->name);
+        return member->online ? RESTORED_AUTOMATICALLY
+                              : advise(arena, "Bring %s back; covey then restores it automatically.", member->name);
     }
     if (member->online) {
         return NULL;
     }
-    return member->evacuated
-               ? arena_printf(arena, "Bring %s back, and run \"covey cluster restore %s\".", member->name, member->name)
-               : arena_printf(arena, "Bring %s back. \"covey cluster what-if %s\" says whether it can fail over.",
-                              member->name, member->name);
+    return member->evacuated ? advise(arena, "Bring %s back, and run %p.", member->name,
+                                      ACTION(arena, CLUSTER_RESTORE, .member = member->name))
+                             : advise(arena, "Bring %s back. %p says whether it can fail over.", member->name,
+                                      ACTION(arena, CLUSTER_WHAT_IF, .member = member->name));
 }
 
 static int check_stranded(struct sql *sql, struct findings *findings, const struct absent *member, struct error *err)
 {
     struct arena *arena = findings->arena;
-    const char *cause = describe_stranded(member, arena), *fix = advise_stranded(member, arena);
+    const char *cause = describe_stranded(member, arena);
+    Advice *advice = advise_stranded(member, arena);
     struct sql_stmt *s = sql_query(sql,
                                    "SELECT p.name, i.name, i.id FROM instances i JOIN projects p ON p.id = i.project_id"
                                    " WHERE i.node_id = ?1",
@@ -84,7 +85,7 @@ static int check_stranded(struct sql *sql, struct findings *findings, const stru
                                                       .name = name,
                                                       .member = member->id,
                                                       .cause = cause,
-                                                      .fix = fix});
+                                                      .advice = advice});
         }
     }
     return sql_done(s, err);
@@ -117,7 +118,7 @@ static int check_absent(struct sql *sql, struct findings *findings, struct absen
                                    .object = CONDITION_MEMBER,
                                    .name = member->name,
                                    .member = member->id,
-                                   .fix = member->restored_automatically ? RESTORED_AUTOMATICALLY : NULL,
+                                   .advice = member->restored_automatically ? RESTORED_AUTOMATICALLY : NULL,
                                    .cause = arena_printf(
                                        findings->arena,
                                        member->failed_over
@@ -179,11 +180,12 @@ bool check_quorum(size_t voters, size_t answering, struct condition *out, struct
     *out = (struct condition){.kind = WARNING_QUORUM};
     if (2 * answering <= voters) {
         out->cause = arena_printf(arena, "There is no quorum: %zu of %zu voters answer.", answering, voters);
-        out->fix =
+        out->advice = advise(
+            arena,
             "Bring the other voters back: check their power and their network, and run \"systemctl status covey\" "
-            "there. " CONDITION_LAST_RESORT
-            "If they are lost for good, run \"covey admin cluster rescue\". That gives up the changes which only they "
-            "have.";
+            "there. %p",
+            last_resort(arena, "If they are lost for good, run %p. That gives up the changes which only they have.",
+                        ACTION(arena, ADMIN_RESCUE)));
     } else if (voters == 1) {
         out->cause = "The quorum has no reserve: the loss of the only voter would stop the cluster.";
     } else if (2 * (answering - 1) <= voters) {

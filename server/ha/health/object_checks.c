@@ -5,6 +5,7 @@
 #include "server/core/warnings/list.h"
 #include "server/ha/replicas/data_loss.h"
 #include "server/ha/replicas/replicas.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
 #include "server/model/storage/pool_fill.h"
 #include "server/services/networks/networks.h"
@@ -34,11 +35,13 @@ void check_certificates(struct findings *findings, bool trusted)
             continue;
         }
         if (trusted) {
-            expiring.fix =
-                arena_printf(arena, "Trust a new certificate, and run \"covey config trust remove %s\".", one->name);
+            expiring.advice =
+                advise(arena, "Trust a new certificate, and run %p.", ACTION(arena, TRUST_REMOVE, .name = one->name));
         } else if (str_eq(one->kind, "server")) {
-            expiring.fix = "Replace server.crt and server.key. A cluster member must first be removed with \"covey "
-                           "cluster remove\", and then join again.";
+            expiring.advice = advise(arena,
+                                     "Replace server.crt and server.key. A cluster member must first be removed with "
+                                     "%p, and then join again.",
+                                     ACTION(arena, CLUSTER_REMOVE));
         }
         expiring.escalation = one->unix_s <= time_unix_ns() / NS_PER_S;
         time_text_utc(one->unix_s, date);
@@ -74,6 +77,18 @@ static int read_advice(struct sql *sql, void *ud, struct error *err)
     return data_loss_advise(sql, in->condition, in->arena, err);
 }
 
+static Advice *advise_enlarging(const struct pool_usage *pool, struct arena *arena)
+{
+    const char *target = daemon_clustered(the_daemon) ? pool->member : NULL;
+    const struct condition full = {.object = CONDITION_POOL, .name = pool->pool};
+    const Advice *general = condition_default_advice(WARNING_POOL_FULL, condition_url(&full, arena), target, "", arena);
+    return advise(
+        arena, "See what uses the pool with %p. Enlarge its loop file with %p, or move instances to another pool. %p",
+        ACTION(arena, STORAGE_INFO, .pool = pool->pool, .member = target),
+        ACTION(arena, STORAGE_SET, .pool = pool->pool, .member = target, .config = {{"size", .placeholder = "SIZE"}}),
+        advice_last_part(general, arena));
+}
+
 /* The members' answers about the space of a shared pool become the same condition. */
 static void check_pool(struct findings *findings, const struct pool_usage *pool)
 {
@@ -81,16 +96,19 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
     if (pool->failure != NULL) {
         condition.kind = WARNING_POOL_UNAVAILABLE;
         condition.cause = pool->failure;
-        if (pool->is_nfs) {
-            condition.fix = arena_printf(
+        if (pool->nfs_host != NULL) {
+            condition.advice = advise(
                 findings->arena,
-                "Start or repair the NFS server that \"covey storage show %s\" names, and let it export that path to "
+                "Start or repair the NFS server that %p names, and let it export that path to "
                 "all members with NFS 4.1 or later. If other members reach it, check the network of the named ones. "
                 "Running instances then continue, and failed automatic starts are repeated. If the "
-                "server has a new address, run \"covey storage set %s nfs.host=ADDRESS\", and restart those instances.",
-                pool->pool, pool->pool);
+                "server has a new address, run %p, and restart those instances.",
+                ACTION(findings->arena, STORAGE_SHOW, .pool = pool->pool),
+                ACTION(findings->arena, STORAGE_SET, .pool = pool->pool,
+                       .config = {{"nfs.host", .placeholder = "ADDRESS"}}));
+            condition.peers = pool->nfs_host;
         } else if (pool->shared) {
-            condition.fix = arena_printf(
+            condition.advice = advise(
                 findings->arena, "Check Ceph with \"ceph status\", and the files in /etc/ceph on %s.", pool->member);
         } else { /* after a failure, the condition keeps its general texts */
             (void)daemon_read(the_daemon, DB_LOCAL, read_advice, &(struct advised){&condition, findings->arena}, NULL,
@@ -100,15 +118,19 @@ static void check_pool(struct findings *findings, const struct pool_usage *pool)
         condition.kind = WARNING_POOL_FULL;
         describe_shortage(pool, &condition, findings->arena);
         space_add_forecast(pool, &condition, findings->arena);
-        if (pool->is_nfs) {
+        if (pool->nfs_host != NULL) {
             condition.member = 0;
-            condition.fix = "Free some space on the NFS server, or raise the quota of its export.";
+            condition.advice = PLAIN_ADVICE("Free some space on the NFS server, or raise the quota of its export.");
         } else if (pool->shared) {
             condition.member = 0;
-            condition.fix = "Add disks to Ceph. " CONDITION_LAST_RESORT
+            condition.advice = advise(
+                findings->arena, "Add disks to Ceph. %p",
+                last_resort(findings->arena,
                             "Delete instances, snapshots or images that you no longer need. Their data is then gone. A "
                             "full Ceph blocks deletions until you run \"ceph osd set-full-ratio 0.97\"; set the ratio "
-                            "back to 0.95 afterwards.";
+                            "back to 0.95 afterwards."));
+        } else if (pool->has_size) {
+            condition.advice = advise_enlarging(pool, findings->arena);
         }
     }
     if (condition.cause != NULL) {
@@ -121,7 +143,7 @@ static void check_replicas(struct findings *findings, const struct instance_ages
     char date[TIME_TEXT_SIZE];
     const char *culprit = NULL;
     if (ages->replica_obstacle != NULL) {
-        const struct replica_shortage shortage = {ages->replica_obstacle, ages->replica_fix, ages->replica_culprit};
+        const struct replica_shortage shortage = {ages->replica_obstacle, ages->replica_advice, ages->replica_culprit};
         findings_add(findings, replicas_impossible(ages->project, ages->name, &shortage));
         /* The incident of the shortage would otherwise hide the growing loss. */
         culprit = culprit_instance(ages->project, ages->name, findings->arena);
@@ -148,7 +170,7 @@ static void check_replicas(struct findings *findings, const struct instance_ages
                                         .name = ages->name,
                                         .culprit = culprit,
                                         .cause = ages->replica_lag,
-                                        .fix = ages->replica_obstacle == NULL ? ages->replica_lag_fix : NULL});
+                                        .advice = ages->replica_obstacle == NULL ? ages->replica_lag_advice : NULL});
     }
 }
 

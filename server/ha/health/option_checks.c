@@ -2,7 +2,7 @@
 #include "option_checks.h"
 
 #include "server/cluster/members.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/instances/instance.h"
 
 static bool has_read_only_root(const struct instance *instance)
@@ -14,13 +14,13 @@ static bool has_read_only_root(const struct instance *instance)
 }
 
 /* The kind's fix is for a running instance. */
-static const char *advise_if_stopped(const struct instance *instance, struct arena *arena)
+static Advice *advise_if_stopped(const struct instance *instance, struct arena *arena)
 {
     if (instance_status(the_daemon, instance->member, instance->project, instance->name, NULL) != CODE_STOPPED) {
         return NULL;
     }
-    return arena_printf(arena, "Unset the option if it is not wanted. Otherwise run \"covey start %s%s\".",
-                        instance->name, project_option(instance->project, arena));
+    return advise(arena, "Unset the option if it is not wanted. Otherwise run %p.",
+                  ACTION(arena, START, .project = instance->project, .instance = instance->name));
 }
 
 /* The query only narrows the search, because another root disk may override the one that it finds. */
@@ -52,7 +52,7 @@ int check_pending_options(struct sql *sql, struct findings *findings, struct err
                     .object = CONDITION_INSTANCE,
                     .project = instance->project,
                     .name = instance->name,
-                    .fix = advise_if_stopped(instance, findings->arena),
+                    .advice = advise_if_stopped(instance, findings->arena),
                     .cause =
                         "Its root disk has been writable so far, and readonly=true takes effect at its next start."});
         }

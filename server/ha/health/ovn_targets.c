@@ -5,6 +5,7 @@
 #include "covey/internal/v1/backends.call.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
 #include "server/model/networks/port_lists.h"
 #include "server/services/instances/instance.h"
@@ -170,7 +171,8 @@ int check_ovn_targets(struct findings *findings, struct error *err)
                              .cause = arena_printf(
                                  arena, "The address %s leads to %s, which listens on none of its forwarded ports.",
                                  one->listen, one->holder.name),
-                             .fix = "Start the service in the instance, or correct the forward or load balancer."});
+                             .advice = PLAIN_ADVICE(
+                                 "Start the service in the instance, or correct the forward or load balancer.")});
         }
     }
     return STATUS_OK;

@@ -5,11 +5,10 @@
 #include "covey/internal/v1/probes.call.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/advice.h"
 #include "server/ha/evacuation/readiness.h"
 #include "server/ha/replicas/data_loss.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/sql_values.h"
 #include "server/services/instances/instance.h"
 #include "server/services/networks/addresses/backends.h"
@@ -83,26 +82,23 @@ static void run_probe(void *ud, size_t index, struct arena *unused)
 #define FAILURE_ADVICE                                                                                                 \
     "If the pool is full, free some space in it first; otherwise \"dmesg\" on the member has the cause. "
 
-static const char *command_for(const char *verb, const char *project, const char *name, struct arena *arena)
-{
-    return arena_printf(arena, "\"covey %s %s%s\"", verb, advice_word(name, arena), project_option(project, arena));
-}
-
-static const char *advise_on_root(const struct instance *instance, struct arena *arena)
+static Advice *advise_on_root(const struct instance *instance, struct arena *arena)
 {
     const bool runs =
         code_alive(instance_status(the_daemon, instance->member, instance->project, instance->name, NULL));
-    return arena_printf(arena, FAILURE_ADVICE "Then run %s, which mounts the volume again.",
-                        command_for(runs ? "restart --force" : "start", instance->project, instance->name, arena));
+    return advise(
+        arena, FAILURE_ADVICE "Then run %p, which mounts the volume again.",
+        runs ? ACTION(arena, RESTART, .project = instance->project, .instance = instance->name, .flags = "force")
+             : ACTION(arena, START, .project = instance->project, .instance = instance->name));
 }
 
 /* The kernel keeps the failed file system until the last instance has let go of it. */
-static int advise_on_custom(struct sql *sql, const struct volume *volume, uint64_t member, const char **out,
+static int advise_on_custom(struct sql *sql, const struct volume *volume, uint64_t member, Advice **out,
                             struct arena *arena, struct error *err)
 {
     struct volume_user *users = NULL;
     size_t count = 0;
-    const char *stops = "", *starts = "";
+    Advice *stops = NULL, *starts = NULL;
     if (volume_users(sql, volume, arena, &users, &count, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -115,16 +111,19 @@ static int advise_on_custom(struct sql *sql, const struct volume *volume, uint64
             return (int)err->code;
         }
         if (code_alive(instance_status(the_daemon, member, user->project, user->name, NULL))) {
-            stops = arena_printf(arena, "%s%s, ", stops, command_for("stop --force", user->project, user->name, arena));
-            starts = arena_printf(arena, "%s%s%s", starts, str_empty(starts) ? "" : ", ",
-                                  command_for("start", user->project, user->name, arena));
+            stops = advice_join(stops, ", ",
+                                ACTION(arena, STOP, .project = user->project, .instance = user->name, .flags = "force"),
+                                arena);
+            starts = advice_join(starts, ", ", ACTION(arena, START, .project = user->project, .instance = user->name),
+                                 arena);
         }
     }
-    *out = str_empty(stops) ? FAILURE_ADVICE "The next use of the volume then mounts it again."
-                            : arena_printf(arena,
-                                           FAILURE_ADVICE "covey mounts the volume again when no instance has it, so "
-                                                          "then run %sand after that %s.",
-                                           stops, starts);
+    *out = stops == NULL
+               ? PLAIN_ADVICE(FAILURE_ADVICE "The next use of the volume then mounts it again.")
+               : advise(arena,
+                        FAILURE_ADVICE
+                        "covey mounts the volume again when no instance has it, so then run %p, and after that %p.",
+                        stops, starts);
     return STATUS_OK;
 }
 
@@ -182,7 +181,7 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
                                            .project = instance->project,
                                            .name = instance->name,
                                            .member = probe->member,
-                                           .fix = has_failed ? advise_on_root(instance, arena) : NULL};
+                                           .advice = has_failed ? advise_on_root(instance, arena) : NULL};
             add_volume(round, root, instance->type == INSTANCE_TYPE_MACHINE, fault->shortage);
         } else if (status == STATUS_OK && volume != NULL && !volume->iso) {
             struct condition custom = {.object = CONDITION_VOLUME,
@@ -191,7 +190,7 @@ static int check_volumes(struct sql *sql, const struct round *round, const struc
                                        .name = volume->name,
                                        .member = probe->member};
             if (has_failed) {
-                status = advise_on_custom(sql, volume, probe->member, &custom.fix, arena, err);
+                status = advise_on_custom(sql, volume, probe->member, &custom.advice, arena, err);
             }
             add_volume(round, custom, volume->block, fault->shortage);
         }
@@ -215,7 +214,9 @@ static int check_storage(struct sql *sql, const struct round *round, const struc
             .name = probe->pool->name,
             .member = probe->member,
             .cause = cause,
-            .fix = on_ceph ? "Run \"ceph status\" on that member, and repair Ceph or the network to it." : NULL};
+            .advice = on_ceph
+                          ? PLAIN_ADVICE("Run \"ceph status\" on that member, and repair Ceph or the network to it.")
+                          : NULL};
         const bool hangs = !probe->storage->is_examined && !pool_driver_remote(probe->pool->driver);
         if ((probe->storage->has_failed || hangs) &&
             data_loss_advise(sql, &condition, round->findings->arena, err) != STATUS_OK) {
@@ -242,7 +243,7 @@ static int check_address(struct sql *sql, struct findings *findings, uint64_t me
         condition.part = arena_printf(arena, HOST_PART " %s", fault->listen_address);
         condition.cause = arena_printf(arena, "The host forwards no connections to published addresses such as %s: %s.",
                                        fault->listen_address, fault->reason);
-        condition.fix = str_empty(fault->fix) ? NULL : arena_strdup(arena, fault->fix);
+        condition.advice = str_empty(fault->fix) ? NULL : advise(arena, "%s", fault->fix);
         findings_add(findings, condition);
         return STATUS_OK;
     }
@@ -259,7 +260,7 @@ static int check_address(struct sql *sql, struct findings *findings, uint64_t me
         condition.cause = arena_printf(arena, "The address %s leads to %s, which %s on all its forwarded ports.",
                                        fault->listen_address, holder.member != 0 ? holder.name : fault->target,
                                        fault->refused ? "refuses connections" : "is silent");
-        condition.fix = "Start the service in the instance, or correct the forward or load balancer.";
+        condition.advice = PLAIN_ADVICE("Start the service in the instance, or correct the forward or load balancer.");
         condition.culprit = holder.member != 0 ? culprit_instance(holder.project, holder.name, arena) : NULL;
         findings_add(findings, condition);
     }
@@ -285,15 +286,16 @@ static int check_proxy_ports(struct sql *sql, void *ud, struct error *err)
             return (int)err->code;
         }
         if (conflict.code != STATUS_OK) {
-            findings_add(findings,
-                         (struct condition){.kind = WARNING_FORWARDING,
-                                            .object = CONDITION_INSTANCE,
-                                            .project = list[i].project,
-                                            .name = list[i].name,
-                                            .member = list[i].member,
-                                            .cause = arena_strdup(findings->arena, conflict.text),
-                                            .culprit = culprit_instance(list[i].project, list[i].name, findings->arena),
-                                            .fix = "Move the instance, or change the device or the forward."});
+            findings_add(
+                findings,
+                (struct condition){.kind = WARNING_FORWARDING,
+                                   .object = CONDITION_INSTANCE,
+                                   .project = list[i].project,
+                                   .name = list[i].name,
+                                   .member = list[i].member,
+                                   .cause = arena_strdup(findings->arena, conflict.text),
+                                   .culprit = culprit_instance(list[i].project, list[i].name, findings->arena),
+                                   .advice = PLAIN_ADVICE("Move the instance, or change the device or the forward.")});
         }
     }
     return STATUS_OK;

@@ -3,7 +3,9 @@
 
 #include "proto/core/text_line.h"
 #include "server/agent/system/conditions.h"
+#include "server/core/base/phase.h"
 #include "server/core/warnings/list.h"
+#include "server/model/advice.h"
 
 enum { NAME_BYTES_MAX = 256 };
 
@@ -29,9 +31,10 @@ Covey__V1__Problem *problems_add(struct problems *problems, const struct conditi
     problem->location = arena_strdup(arena, location);
     problem->entity_url = (char *)url;
     problem->description = text_one_line(condition_describe(condition->kind, url, condition->cause, arena), arena);
-    problem->fix = text_one_line(
-        str_empty(condition->fix) ? condition_default_fix(condition->kind, url, location, "", arena) : condition->fix,
-        arena);
+    problem->peers = arena_strdup(arena, condition->peers != NULL ? condition->peers : "");
+    problem->advice = condition->advice != NULL ? condition->advice
+                                                : condition_default_advice(condition->kind, url, location, "", arena);
+    problem->fix = advice_text(problem->advice, arena);
     return problem;
 }
 
@@ -78,5 +81,5 @@ int problems_collect(struct problems *problems, bool leads, struct error *err)
         return STATUS_OK;
     }
     add_found_as_leader(problems);
-    return add_stored(problems, err);
+    return daemon_phase() != DAEMON_BLOCKED ? add_stored(problems, err) : STATUS_OK; /* its schema may be older */
 }

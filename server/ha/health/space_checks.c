@@ -3,12 +3,10 @@
 
 #include "server/agent/storage/pool_space.h"
 #include "server/cluster/members.h"
-#include "server/core/base/advice.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/model/storage/pool_fill.h"
-#include "server/services/instances/admission/nics.h"
-#include "server/services/placement/candidates.h"
+#include "server/services/instances/admission/move_check.h"
 #include "server/services/pools/usage.h"
 
 #include <stdlib.h>
@@ -172,20 +170,13 @@ static const char *describe_users(const struct pool_usage *pool, const Covey__V1
 
 /* ---- advice ---- */
 
-/* Both are "" or sentences, each followed by a space. */
-struct remedy {
-    const char *harmless, *destructive;
-};
-
-const char *space_deletion_command(const char *pool, const Covey__V1__PoolUser *user, const char *target,
-                                   struct arena *arena)
+Advice *space_deletion_action(const char *pool, const Covey__V1__PoolUser *user, const char *target,
+                              struct arena *arena)
 {
-    const char *name =
-        str_empty(user->snapshot) ? user->name : arena_printf(arena, "%s/%s", user->name, user->snapshot);
-    const char *project = project_option(user->project, arena);
-    return user->custom ? arena_printf(arena, "\"covey storage volume delete %s %s%s%s\"", advice_word(pool, arena),
-                                       advice_word(name, arena), target, project)
-                        : arena_printf(arena, "\"covey delete %s%s\"", advice_word(name, arena), project);
+    const char *snapshot = str_empty(user->snapshot) ? NULL : user->snapshot;
+    return user->custom ? ACTION(arena, VOLUME_DELETE, .project = user->project, .pool = pool, .volume = user->name,
+                                 .name = snapshot, .member = target)
+                        : ACTION(arena, DELETE, .project = user->project, .instance = user->name, .name = snapshot);
 }
 
 struct move_question {
@@ -201,23 +192,7 @@ static int decide_move(struct sql *sql, void *ud, struct error *err)
     if (instance_load(sql, in->user->project, in->user->name, in->arena, &instance, err) != STATUS_OK) {
         return (int)err->code;
     }
-    in->query = (struct placement_query){.reason = REASON_RELOCATION,
-                                         .project = instance->project_id,
-                                         .instance = instance->id,
-                                         .leaves = instance->member,
-                                         .moves_from = instance->member,
-                                         .group = settings_get(&instance->own.config, "volatile.cluster.group"),
-                                         .type = instance->type,
-                                         .architecture = architecture_name((int)instance->architecture),
-                                         .config = &instance->expanded.config,
-                                         .devices = &instance->expanded.devices,
-                                         .online = in->query.online};
-    if (placement_load(sql, &in->query, in->arena, err) != STATUS_OK ||
-        instance_avoid_namesakes(sql, instance, &in->query, in->arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    placement_decide(&in->query);
-    return STATUS_OK;
+    return move_check_decide(sql, instance, &in->query, in->arena, err);
 }
 
 /* Returns the first member that placement accepts without a reservation, and on which the pool stays below the
@@ -229,15 +204,14 @@ static const char *find_space(const struct survey *survey, const struct pool_usa
     if (full->shared || !str_eq(owner->user->type, "instance")) {
         return NULL;
     }
-    online_members(&question.query.online, arena);
+
     if (daemon_read(the_daemon, DB_LOCAL, decide_move, &question, NULL, ERROR_IGNORED) != STATUS_OK) {
         return NULL; /* the general advice remains */
     }
     for (size_t i = 0; i < survey->pool_count; i++) {
         const struct pool_usage *pool = &survey->pools[i];
         const struct placement_member *member = placement_member_of(&question.query, pool->member_id);
-        if (member != NULL && member->verdict < VERDICT_REFUSED && fit_rank(&member->fit) == 0 &&
-            pool->failure == NULL && str_eq(pool->pool, full->pool) &&
+        if (move_check_accepts(member) && pool->failure == NULL && str_eq(pool->pool, full->pool) &&
             owner->bytes <= pool_fill_space_for_copy(pool->used, pool->total) &&
             pool_fill_percent(pool->used + (uint64_t)owner->bytes, pool->total) < POOL_FULL_PERCENT) {
             return pool->member;
@@ -246,59 +220,56 @@ static const char *find_space(const struct survey *survey, const struct pool_usa
     return NULL;
 }
 
-static struct remedy choose_remedy(const struct survey *survey, const struct pool_usage *pool,
-                                   const struct owner *owner, struct arena *arena)
+/* Returns NULL if there is none. */
+static Advice *choose_remedy(const struct survey *survey, const struct pool_usage *pool, const struct owner *owner,
+                             struct arena *arena)
 {
-    const char *other = find_space(survey, pool, owner, arena);
     const Covey__V1__PoolUser *user = owner->user;
-    const bool is_clustered = daemon_clustered(the_daemon);
-    const char *target = is_clustered && !pool->shared ? arena_printf(arena, " --target %s", pool->member) : "";
-    const char *name = advice_word(user->name, arena), *project = project_option(user->project, arena);
-    struct remedy remedy = {"", ""};
+    const char *target = daemon_clustered(the_daemon) && !pool->shared ? pool->member : NULL;
     if (str_eq(user->type, "lost-copy")) {
-        remedy.destructive = arena_printf(arena, "If you need nothing more from %s, run %s. ", user->name,
-                                          space_deletion_command(pool->pool, user, target, arena));
-    } else if (str_eq(user->type, "replica")) {
-        remedy.destructive =
-            user->custom ? ""
-                         : arena_printf(arena,
-                                        "\"covey config set %s " REPLICA_MEMBERS "=0%s\" deletes all replicas of %s, "
-                                        "which then cannot fail over. ",
-                                        name, project, user->name);
-    } else if (owner->largest_snapshot != NULL && owner->bytes > 2 * owner->own_bytes) {
-        remedy.destructive =
-            arena_printf(arena, "Snapshots hold most of the data of %s, and %s deletes the largest. ", user->name,
-                         space_deletion_command(pool->pool, owner->largest_snapshot, target, arena));
-    } else if (other != NULL) {
-        remedy.harmless = arena_printf(arena,
-                                       "%s has space for %s: \"covey move %s --target %s --stateless%s\" moves it "
-                                       "there, and restarts it if it is running. ",
-                                       other, user->name, name, other, project);
+        return last_resort(arena, "If you need nothing more from %s, run %p.", user->name,
+                           space_deletion_action(pool->pool, user, target, arena));
     }
-    return remedy;
+    if (str_eq(user->type, "replica")) {
+        const Advice *action = ACTION(arena, CONFIG_SET, .project = user->project, .instance = user->name,
+                                      .config = {{REPLICA_MEMBERS, "0"}});
+        return user->custom ? NULL
+                            : last_resort(arena, "%p deletes all replicas of %s, which then cannot fail over.", action,
+                                          user->name);
+    }
+    if (owner->largest_snapshot != NULL && owner->bytes > 2 * owner->own_bytes) {
+        return last_resort(arena, "Snapshots hold most of the data of %s, and %p deletes the largest.", user->name,
+                           space_deletion_action(pool->pool, owner->largest_snapshot, target, arena));
+    }
+    const char *other = find_space(survey, pool, owner, arena);
+    if (other == NULL) {
+        return NULL;
+    }
+    return advise(
+        arena, "%s has space for %s: %p moves it there, and restarts it if it is running.", other, user->name,
+        ACTION(arena, MOVE, .project = user->project, .instance = user->name, .member = other, .flags = "stateless"));
 }
 
-/* Each part of the remedy goes before the general advice of its sort. */
-static const char *extend_fix(const struct pool_usage *pool, const struct condition *condition, struct remedy remedy,
-                              struct arena *arena)
+/* The remedy's last resort goes before the general one. A pool without that, such as one on NFS, gets no remedy. */
+static Advice *extend_advice(const struct pool_usage *pool, const struct condition *condition, const Advice *remedy,
+                             struct arena *arena)
 {
-    const char *fix = condition->fix != NULL
-                          ? condition->fix
-                          : condition_default_fix(condition->kind, condition_url(condition, arena),
-                                                  daemon_clustered(the_daemon) ? pool->member : "", "", arena);
-    const char *last_resort = strstr(fix, CONDITION_LAST_RESORT);
-    if (last_resort == NULL) {
-        return fix;
+    Advice *general = condition->advice != NULL
+                          ? condition->advice
+                          : condition_default_advice(condition->kind, condition_url(condition, arena),
+                                                     daemon_clustered(the_daemon) ? pool->member : "", "", arena);
+    if (str_empty(general->last_resort)) {
+        return general;
     }
-    return arena_printf(arena, "%.*s%s" CONDITION_LAST_RESORT "%s%s", (int)(last_resort - fix), fix, remedy.harmless,
-                        remedy.destructive, last_resort + strlen(CONDITION_LAST_RESORT));
+    return advise(arena, "%p %p %p", advice_first_part(general, arena), remedy, advice_last_part(general, arena));
 }
 
 struct shortage {
     struct condition *condition;
     const struct survey *survey;
     const struct pool_usage *pool;
-    char *cause, *fix; /* the results, or NULL */
+    char *cause; /* the results, or NULL */
+    ProtobufCBinaryData advice;
 };
 
 static bool has_hidden_copies(const Covey__V1__MemberPoolUsage *usage)
@@ -323,18 +294,19 @@ static void explain(void *ud, size_t index, struct arena *arena)
     const size_t count = list_owners(usage->members[0], &owners, arena);
     shortage->cause =
         xasprintf("%s%s", shortage->condition->cause, describe_users(pool, usage->members[0], owners, count, arena));
-    struct remedy remedy = {"", ""};
+    Advice *remedy = NULL;
     if (count > 0 && owners[0].bytes > 0) {
         remedy = choose_remedy(shortage->survey, pool, &owners[0], arena);
     }
     if (shortage->condition->kind == WARNING_POOL_FULL && has_hidden_copies(usage->members[0])) {
-        remedy.harmless = arena_printf(arena,
-                                       "%sDeleted files stay in covey's hidden copies for about two minutes, so wait "
-                                       "for their space before you delete more. ",
-                                       remedy.harmless);
+        remedy = advise(arena,
+                        "%p Deleted files stay in covey's hidden copies for about two minutes, so wait for their space "
+                        "before you delete more.",
+                        remedy);
     }
-    if (!str_empty(remedy.harmless) || !str_empty(remedy.destructive)) {
-        shortage->fix = xstrdup(extend_fix(pool, shortage->condition, remedy, arena));
+    if (remedy != NULL) { /* the arena ends with this call */
+        const ProtobufCBinaryData packed = advice_pack(extend_advice(pool, shortage->condition, remedy, arena), arena);
+        shortage->advice = (ProtobufCBinaryData){packed.len, memcpy(xmalloc(packed.len), packed.data, packed.len)};
     }
 }
 
@@ -367,9 +339,10 @@ void space_name_largest_users(struct findings *findings, const struct survey *su
         struct condition *condition = shortages[i].condition;
         condition->cause =
             shortages[i].cause != NULL ? arena_strdup(findings->arena, shortages[i].cause) : condition->cause;
-        condition->fix = shortages[i].fix != NULL ? arena_strdup(findings->arena, shortages[i].fix) : condition->fix;
+        condition->advice =
+            shortages[i].advice.len > 0 ? advice_unpack(shortages[i].advice, findings->arena) : condition->advice;
         free(shortages[i].cause);
-        free(shortages[i].fix);
+        free(shortages[i].advice.data);
     }
 }
 
@@ -388,15 +361,15 @@ void check_loop_files(struct findings *findings)
             "Writes in the pool will fail when that disk is full, although the pool shows free space.",
             loop->pool, pool_fill_size_text(loop->size_bytes, arena),
             pool_fill_size_text((loop->missing_bytes + GIB_BYTES - 1) / GIB_BYTES * GIB_BYTES, arena));
-        const char *fix = arena_printf(arena,
-                                       "Free space on the file system of %s, or enlarge it. A pool cannot shrink, so "
-                                       "otherwise move its instances and volumes to another pool, and delete it.",
-                                       loop->path);
+        Advice *advice = advise(arena,
+                                "Free space on the file system of %s, or enlarge it. A pool cannot shrink, so "
+                                "otherwise move its instances and volumes to another pool, and delete it.",
+                                loop->path);
         findings_add(findings, (struct condition){.kind = WARNING_LOOP_FILE,
                                                   .object = CONDITION_POOL,
                                                   .name = loop->pool,
                                                   .cause = cause,
-                                                  .fix = fix,
+                                                  .advice = advice,
                                                   .escalation = loop->available_bytes < GIB_BYTES});
     }
 }

@@ -4,6 +4,7 @@
 
 #include "covey/v1/space.pb-c.h"
 #include "health.h"
+#include "server/model/advice.h"
 
 /* On the leader, for a WARNING_POOL_FULL: without a cause, it becomes a WARNING_POOL_FILLING if the pool is going to be
  * full soon. With one, it gets the forecast. */
@@ -14,8 +15,8 @@ void space_name_largest_users(struct findings *findings, const struct survey *su
 
 /* This member's loop files. */
 void check_loop_files(struct findings *findings);
-/* The command, in quotes, that deletes an instance, a volume or a snapshot. `target` selects a volume's member. */
-const char *space_deletion_command(const char *pool, const Covey__V1__PoolUser *user, const char *target,
-                                   struct arena *arena);
+/* The action that deletes an instance, a volume or a snapshot. `target` is a volume's member, or NULL. */
+Advice *space_deletion_action(const char *pool, const Covey__V1__PoolUser *user, const char *target,
+                              struct arena *arena);
 
 #endif

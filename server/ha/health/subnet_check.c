@@ -4,6 +4,7 @@
 #include "server/agent/network/host_subnets.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/daemon.h"
+#include "server/model/advice.h"
 
 #include <string.h>
 #include <sys/socket.h>
@@ -40,10 +41,10 @@ static struct condition describe(const struct host_subnet *own, const struct hos
                               "one of them.",
                               own_text, other_text, other->is_managed ? "network" : "the host's interface",
                               other->interface),
-        .fix = arena_printf(arena,
-                            "Give the network a free subnet with \"covey network set %s %s=auto\", and restart its "
-                            "instances. Their addresses change.",
-                            own->interface, key)};
+        .advice = advise(arena,
+                         "Give the network a free subnet with %p, and restart its "
+                         "instances. Their addresses change.",
+                         ACTION(arena, NETWORK_SET, .name = own->interface, .config = {{key, "auto"}}))};
 }
 
 void check_subnets(struct arena *arena)

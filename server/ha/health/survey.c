@@ -8,6 +8,7 @@
 #include "server/ha/replicas/pace.h"
 #include "server/ha/replicas/replicas.h"
 #include "server/ha/replicas/usability.h"
+#include "server/model/advice.h"
 #include "server/model/backups/copy_age.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
@@ -32,6 +33,16 @@ struct reading {
     bool obstacles;
 };
 
+static const char *find_key(const Covey__Internal__V1__PoolSpec *spec, const char *key)
+{
+    for (size_t i = 0; i < spec->n_config; i++) {
+        if (str_eq(spec->config[i]->key, key)) {
+            return spec->config[i]->value;
+        }
+    }
+    return NULL;
+}
+
 static int read_pools(struct sql *sql, void *ud, struct error *err)
 {
     struct reading *reading = ud;
@@ -54,7 +65,8 @@ static int read_pools(struct sql *sql, void *ud, struct error *err)
         survey->pools[at] = (struct pool_usage){.pool = arena_strdup(arena, sql_text(s, 1)),
                                                 .member = arena_strdup(arena, sql_text(s, 3)),
                                                 .member_id = member,
-                                                .is_nfs = str_eq(spec->driver, "nfs"),
+                                                .nfs_host = find_key(spec, "nfs.host"),
+                                                .has_size = !str_empty(find_key(spec, "size")),
                                                 .shared = sql_int(s, 4) != 0};
         reading->questions = arena_grow(arena, reading->questions, at, sizeof *reading->questions);
         reading->questions[at] = (struct agent_get_pool_resources_question){.member = member, .request = spec};
@@ -84,10 +96,11 @@ static void note_lag(const struct instance *instance, struct instance_ages *ages
         arena, "A failover would lose up to %" PRId64 " s of its changes instead of %" PRId64 " s, because %s.",
         pace.loss_s, pace.accepted_s,
         pace.is_too_costly ? "not all its pools are on btrfs, ZFS or XFS" : "its replica updates do not keep up");
-    ages->replica_lag_fix =
-        arena_printf(arena, "%s, or accept a longer loss with \"covey protect --max-loss\".",
-                     pace.is_too_costly ? "Move it and its volumes to such a pool"
-                                        : "Give it a less busy host, faster disks or a faster network");
+    ages->replica_lag_advice = advise(
+        arena, "%s, or accept a longer loss with %p.",
+        pace.is_too_costly ? "Move it and its volumes to such a pool"
+                           : "Give it a less busy host, faster disks or a faster network",
+        ACTION(arena, PROTECT, .project = instance->project, .instance = instance->name, .flags = "max-loss=DURATION"));
 }
 
 static int64_t age_s(int64_t unix_ns)
@@ -147,7 +160,7 @@ static int read_ages(struct sql *sql, const struct reading *reading, const struc
             return (int)err->code;
         }
         ages.replica_obstacle = shortage.lasting ? shortage.reason : NULL;
-        ages.replica_fix = shortage.fix;
+        ages.replica_advice = shortage.advice;
         ages.replica_culprit = shortage.culprit;
         ages.replica_unix_s = newest_ns != instance->created_ns ? newest_ns / NS_PER_S : 0;
         ages.replica_s = copy_age_s(newest_ns, instance->created_ns, time_unix_ns());

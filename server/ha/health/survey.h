@@ -3,6 +3,7 @@
 #define COVEY_SERVER_HEALTH_SURVEY_H
 
 #include "server/core/base/daemon.h"
+#include "server/model/advice.h"
 
 enum {
     POOL_ANSWER_MS = 2000,      /* a pool that takes longer is asked again in the background */
@@ -15,11 +16,12 @@ struct pool_usage {
     uint64_t used, available, total; /* bytes */
     int64_t full_in_s;               /* 0 if it is not growing steadily */
     bool lacks_inodes;
-    bool shared; /* all members see the same pool, which is on Ceph */
-    bool is_nfs;
-    const char *failure; /* why the member cannot open the pool, or NULL */
-    bool timed_out;      /* `failure` is only that the online member did not answer in time */
-    bool is_missing;     /* the member has answered that it lacks the pool's disk or contents */
+    bool has_size;        /* a loop file has, and can be enlarged */
+    bool shared;          /* all members see the same pool, which is on Ceph */
+    const char *nfs_host; /* NULL for other drivers */
+    const char *failure;  /* why the member cannot open the pool, or NULL */
+    bool timed_out;       /* `failure` is only that the online member did not answer in time */
+    bool is_missing;      /* the member has answered that it lacks the pool's disk or contents */
 };
 struct instance_ages {
     const char *project, *name;
@@ -28,13 +30,13 @@ struct instance_ages {
     bool replica_stale;
     bool replica_in_future;  /* so it counts as stale, and as old as the instance */
     const char *replica_lag; /* if updates do not keep up with an accepted loss, a sentence; otherwise NULL */
-    const char *replica_lag_fix;
+    Advice *replica_lag_advice;
     /* These four are set only without `obstacles`. */
     uint64_t replicas_wanted, replicas_usable;
     int64_t usable_s; /* the age of the newest usable replica, if there is one */
     bool suspended;
     const char *replica_obstacle; /* why it can never have all its replicas, or NULL */
-    const char *replica_fix;      /* for that obstacle, or NULL for the default */
+    Advice *replica_advice;       /* for that obstacle, or NULL for the default */
     const char *replica_culprit;
 };
 struct volume_age {

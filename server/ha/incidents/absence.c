@@ -98,24 +98,25 @@ static void tell_failover(struct story *story)
     const struct scene_member *member = story->member;
     const struct part *stranded = find_part(story, WARNING_INSTANCE_STRANDED);
     if (member->failing_over) {
-        story__add_next(story, "covey is starting the instances with replicas or shared storage on other members.");
+        story__add_next(
+            story, PLAIN_ADVICE("covey is starting the instances with replicas or shared storage on other members."));
     } else if (member->suspended && scene->healing_threshold_s > 0) {
-        story__add_next(story, arena_printf(story->arena,
-                                            "The shutdown of the cluster has suspended the failover of %s until it is "
-                                            "back. To stop waiting for it, run \"covey cluster resume-failover %s\".",
-                                            member->name, member->name));
+        story__add_next(story,
+                        advise(story->arena,
+                               "The shutdown of the cluster has suspended the failover of %s until it is "
+                               "back. To stop waiting for it, run %p.",
+                               member->name, ACTION(story->arena, CLUSTER_RESUME_FAILOVER, .member = member->name)));
     } else if (member->online || stranded == NULL || !has_movable_instances(member)) {
         return;
     } else if (is_failover_ahead(story)) {
-        story__add_next(story, arena_printf(story->arena,
-                                            "When %s has been silent for %s, covey starts the instances that have "
-                                            "usable replicas or shared storage on other members.",
-                                            member->name, duration_text(scene->healing_threshold_s, story->arena)));
+        story__add_next(story, advise(story->arena,
+                                      "When %s has been silent for %s, covey starts the instances that have "
+                                      "usable replicas or shared storage on other members.",
+                                      member->name, duration_text(scene->healing_threshold_s, story->arena)));
     } else if (story->planned_until_ns == 0) {
         story__add_step(story, stranded,
-                        arena_printf(story->arena,
-                                     "To see why instances have not failed over, run \"covey cluster what-if %s\".",
-                                     member->name));
+                        advise(story->arena, "To see why instances have not failed over, run %p.",
+                               ACTION(story->arena, CLUSTER_WHAT_IF, .member = member->name)));
     }
 }
 
@@ -128,43 +129,40 @@ static void tell_return(struct story *story)
     const struct part *awaits = find_part(story, WARNING_AWAITS_RESTORE);
     const bool is_back = !is_silent(story) && !has_shut_down(member);
     const bool has_stranded = find_part(story, WARNING_INSTANCE_STRANDED) != NULL;
+    const Advice *restore = ACTION(arena, CLUSTER_RESTORE, .member = member->name);
     const bool returns_soon = !is_back || story->planned_until_ns != 0;
     if (member->being_restored) {
-        story__add_next(story, arena_printf(arena, "covey is moving the instances of %s back.", member->name));
+        story__add_next(story, advise(arena, "covey is moving the instances of %s back.", member->name));
     } else if (member->has_reboot_turn || (member->restores_at_boot && returns_soon)) {
-        story__add_next(story,
-                        arena_printf(arena, "When %s has started, covey moves its instances back.", member->name));
+        story__add_next(story, advise(arena, "When %s has started, covey moves its instances back.", member->name));
     } else if (member->failed_over && story->scene->restore_delay_s > 0) {
-        const char *sooner =
-            is_back && has_stranded
-                ? arena_printf(arena, " To start its stopped instances now, run \"covey cluster restore %s\".",
-                               member->name)
-                : "";
+        const Advice *sooner =
+            is_back && has_stranded ? advise(arena, "To start its stopped instances now, run %p.", restore) : NULL;
         /* A short report has only the first step, which would otherwise be about the old copies of a failover. */
-        if (!str_empty(sooner) && awaits != NULL && find_part(story, WARNING_REPLICA_STARTED) != NULL) {
-            story__add_step(story, awaits, sooner + 1);
-            sooner = "";
+        if (sooner != NULL && awaits != NULL && find_part(story, WARNING_REPLICA_STARTED) != NULL) {
+            story__add_step(story, awaits, sooner);
+            sooner = NULL;
         }
-        story__add_next(story,
-                        arena_printf(arena,
-                                     "When %s has been back for %s, covey restores it, and moves its instances back.%s",
-                                     member->name, duration_text(story->scene->restore_delay_s, arena), sooner));
+        story__add_next(
+            story, advise(arena, "When %s has been back for %s, covey restores it, and moves its instances back. %p",
+                          member->name, duration_text(story->scene->restore_delay_s, arena), sooner));
     } else if (member->being_evacuated && is_back) { /* a restore would be refused */
-        story__add_next(story, arena_printf(arena, "covey is still evacuating %s.", member->name));
+        story__add_next(story, advise(arena, "covey is still evacuating %s.", member->name));
     } else if (awaits != NULL || member->evacuated || member->failed_over || member->moved.count > 0) {
-        story__add_step(story, awaits != NULL ? awaits : story->parts[0],
-                        arena_printf(arena, "When %s is %s, run \"covey cluster restore %s\".", member->name,
-                                     is_back ? "ready for instances" : "back", member->name));
+        story__add_step(
+            story, awaits != NULL ? awaits : story->parts[0],
+            advise(arena, "When %s is %s, run %p.", member->name, is_back ? "ready for instances" : "back", restore));
     } else if (!is_back && has_stranded) {
         const char *unless = story->scene->healing_threshold_s > 0 && !member->suspended
                                  ? " If the member has failed over by then, they start only when it has been restored."
                                  : "";
         story__add_next(story,
-                        arena_printf(arena, "When %s is back, it starts its instances again.%s", member->name, unless));
+                        advise(arena, "When %s is back, it starts its instances again.%s", member->name, unless));
     }
     if (find_part(story, WARNING_REPLICAS_MISSING) != NULL || find_part(story, WARNING_REPLICA_STALE) != NULL) {
-        story__add_next(story,
-                        "covey updates the replicas on their schedule, as soon as enough members are in service.");
+        story__add_next(
+            story,
+            PLAIN_ADVICE("covey updates the replicas on their schedule, as soon as enough members are in service."));
     }
 }
 
@@ -208,18 +206,18 @@ void absence__tell(struct story *story)
     }
     if (is_silent(story) && story->planned_until_ns == 0) {
         story__add_step(story, story->parts[0],
-                        arena_printf(arena,
-                                     "Bring %s back: check its power and its network, and run \"systemctl status "
-                                     "covey\" there.",
-                                     member->name));
+                        advise(arena,
+                               "Bring %s back: check its power and its network, and run \"systemctl status "
+                               "covey\" there.",
+                               member->name));
     }
     tell_done(story);
     tell_failover(story);
     tell_return(story);
     if (story->planned_until_ns != 0) {
-        story__add_next(
-            story, arena_printf(arena, "If this lasts for another %s, covey reports it as an incident.",
-                                duration_text((story->planned_until_ns - story->scene->now_ns) / NS_PER_S + 1, arena)));
+        story__add_next(story,
+                        advise(arena, "If this lasts for another %s, covey reports it as an incident.",
+                               duration_text((story->planned_until_ns - story->scene->now_ns) / NS_PER_S + 1, arena)));
     }
 }
 
@@ -272,10 +270,10 @@ static void advise_restoring_survivor(struct story *story)
     }
     if (survivor != NULL) {
         story__add_step(story, story->parts[0],
-                        arena_printf(story->arena,
-                                     "Every member that answers is evacuated, so none can take over. To return %s to "
-                                     "service, run \"covey cluster restore %s\".",
-                                     survivor->name, survivor->name));
+                        advise(story->arena,
+                               "Every member that answers is evacuated, so none can take over. To return %s to "
+                               "service, run %p.",
+                               survivor->name, ACTION(story->arena, CLUSTER_RESTORE, .member = survivor->name)));
     }
 }
 
@@ -292,15 +290,14 @@ static void advise_ways_back(struct story *story)
             story__add_step(story, story->parts[0], way->advice);
         } else if (!way->is_automatic || !heals) {
             drop_general_advice(story->incident, way->url);
-            story__add_last_resort(story, story->parts[0], way->advice, way->command);
+            story__add_step(story, story->parts[0], last_resort(story->arena, "%p", way->advice));
         }
     }
     if (member->has_more_ways) {
         story__add_step(story, story->parts[0],
-                        arena_printf(story->arena,
-                                     "To see the replicas and backups of everything on %s, run \"covey cluster remove "
-                                     "--force --dry-run %s\".",
-                                     member->name, member->name));
+                        advise(story->arena, "To see the replicas and backups of everything on %s, run %p.",
+                               member->name,
+                               ACTION(story->arena, CLUSTER_REMOVE, .member = member->name, .flags = "force dry-run")));
     }
 }
 
@@ -320,11 +317,10 @@ void absence__conclude(struct story *story)
         return;
     }
     advise_ways_back(story);
-    const char *command = arena_printf(arena, "\"covey cluster remove --force --host-is-off %s\"", member->name);
+    const Advice *removal = ACTION(arena, CLUSTER_REMOVE, .member = member->name, .flags = "force host-is-off");
     const char *cost = story->scene->has_details ? describe_cost(member, arena)
                                                  : "That deletes its instances and volumes, unless they have replicas.";
-    story__add_last_resort(
+    story__add_step(
         story, story->parts[0],
-        arena_printf(arena, "If %s is lost for good, switch its host off, and run %s. %s", member->name, command, cost),
-        command);
+        last_resort(arena, "If %s is lost for good, switch its host off, and run %p. %s", member->name, removal, cost));
 }

@@ -1,9 +1,6 @@
 /* Finds the condition from which another one follows, by the objects that both involve. See traits.h. */
 #include "grouping.h"
 
-#include "server/core/warnings/actions.h"
-#include "server/model/storage/nfs_rules.h"
-
 #include "proto/core/time_units.h"
 #include <ctype.h>
 #include <stdlib.h>
@@ -20,15 +17,14 @@ static bool is_name_character(char character)
     return isalnum((unsigned char)character) || character == '-';
 }
 
-bool causes__text_has(const char *text, const char *word)
+bool causes__is_in_list(const char *list, const char *name)
 {
-    if (str_empty(word)) {
-        return false;
-    }
-    for (const char *at = strstr(text, word); at != NULL; at = strstr(at + 1, word)) {
-        if (!is_name_character(at[strlen(word)]) && (at == text || !is_name_character(at[-1]))) {
+    for (const char *at = list; at != NULL && *at != '\0'; at += *at == ' ') {
+        const size_t length = strcspn(at, " ");
+        if (length == strlen(name) && str_prefix(at, name)) {
             return true;
         }
+        at += length;
     }
     return false;
 }
@@ -44,14 +40,11 @@ static void note_object(struct part *part, const struct named_object *object)
     place->target = object->type == OBJECT_TARGET ? object->name : place->target;
 }
 
-/* Conditions about backups, also those of earlier versions, name their target in their fix. */
-static const char *find_target(const struct part *part, struct arena *arena)
+/* A condition about backups has no URL for its target, but each of its actions has that. */
+static const char *find_target(const struct part *part)
 {
-    Covey__V1__IncidentStep step = COVEY__V1__INCIDENT_STEP__INIT;
-    if ((part->traits->needs & TARGET_SERVICE) != 0) {
-        actions_add(ACTIONS(&step, actions), part->condition->problem->fix, "", arena);
-    }
-    return step.n_actions > 0 ? step.actions[0]->backup_target : "";
+    const bool needs_target = (part->traits->needs & TARGET_SERVICE) != 0;
+    return needs_target && part->advice->n_actions > 0 ? part->advice->actions[0]->backup_target : "";
 }
 
 void causes__locate(struct part *part, struct arena *arena)
@@ -59,6 +52,8 @@ void causes__locate(struct part *part, struct arena *arena)
     const struct scene_condition *condition = part->condition;
     const Covey__V1__Problem *problem = condition->problem;
     part->traits = traits__of(condition->kind);
+    /* During an upgrade, a member of the preceding release sends only the text. */
+    part->advice = problem->advice != NULL ? problem->advice : advise(arena, "%s", problem->fix);
     part->object = object_of_url(problem->entity_url, arena);
     part->culprit = object_of_url(problem->cause_url, arena);
     part->blames_itself = !str_empty(problem->cause_url) && str_eq(problem->cause_url, problem->entity_url);
@@ -73,7 +68,7 @@ void causes__locate(struct part *part, struct arena *arena)
     const bool has_home = str_empty(problem->location) && condition->home != NULL;
     part->place.member = has_home ? condition->home : problem->location;
     part->place.pool = condition->pool != NULL ? condition->pool : "";
-    part->place.target = find_target(part, arena);
+    part->place.target = find_target(part);
     note_object(part, &part->object);
     if (part->blames_other || part->object.type == OBJECT_INSTANCE) {
         part->place.instance = part->blames_other ? problem->cause_url : problem->entity_url;
@@ -112,20 +107,7 @@ static bool is_on_member(const struct part *cause, const struct part *effect)
     const char *member = cause->place.member;
     return str_empty(member) || str_eq(member, effect->place.member) ||
            (effect->traits->relies == ON_NAMED_PEER && !effect->blames_other &&
-            causes__text_has(effect->condition->problem->description, member));
-}
-
-/* `list` is separated by spaces, and may be NULL. */
-static bool is_in_list(const char *list, const char *name)
-{
-    for (const char *at = list; at != NULL && *at != '\0'; at += *at == ' ') {
-        const size_t length = strcspn(at, " ");
-        if (length == strlen(name) && str_prefix(at, name)) {
-            return true;
-        }
-        at += length;
-    }
-    return false;
+            causes__is_in_list(effect->condition->problem->peers, member));
 }
 
 /* An instance also needs the NFS pools of its volumes. A periodic job has no object, and repeats the pool's error. */
@@ -141,29 +123,23 @@ static bool is_in_pool(const struct part *cause, const struct part *effect)
         }
     }
     return (str_eq(cause->place.pool, effect->place.pool) ||
-            (!effect->blames_other && is_in_list(effect->condition->nfs_pools, cause->place.pool))) &&
+            (!effect->blames_other && causes__is_in_list(effect->condition->nfs_pools, cause->place.pool))) &&
            is_on_member(cause, effect);
 }
 
 static bool is_in_network(const struct part *cause, const struct part *effect)
 {
     if (effect->object.type == OBJECT_INSTANCE && !effect->blames_other) {
-        return effect->traits->relies != ON_NAMED_PEER && is_in_list(effect->condition->networks, cause->place.network);
+        return effect->traits->relies != ON_NAMED_PEER &&
+               causes__is_in_list(effect->condition->networks, cause->place.network);
     }
     return !str_empty(cause->place.network) && str_eq(cause->place.network, effect->place.network) &&
            (effect->object.type != OBJECT_NETWORK || str_eq(cause->object.project, effect->object.project));
 }
 
-/* Without a culprit, as from an earlier version, both descriptions must quote the same interface or device. */
 static bool lacks_the_same(const struct part *cause, const struct part *effect)
 {
-    const Covey__V1__Problem *lack = cause->condition->problem, *problem = effect->condition->problem;
-    if (effect->blames_other) {
-        return str_eq(lack->cause_url, problem->cause_url);
-    }
-    const char *begin = strchr(lack->description, '"'), *end = begin != NULL ? strchr(begin + 1, '"') : NULL;
-    return end != NULL && causes__text_has(problem->description, lack->location) &&
-           memmem(problem->description, strlen(problem->description), begin, (size_t)(end - begin) + 1) != NULL;
+    return effect->blames_other && str_eq(cause->condition->problem->cause_url, effect->condition->problem->cause_url);
 }
 
 static bool shares_resource(const struct part *cause, const struct part *effect, unsigned resources)
@@ -257,7 +233,7 @@ static const char *find_faulty_object(const struct scene *scene, const struct pa
         return CULPRIT_CLUSTER;
     }
     if (is_of_pool) {
-        const bool is_whole = !scene->clustered || is_in_list(scene->shared_pools, part->object.name);
+        const bool is_whole = !scene->clustered || causes__is_in_list(scene->shared_pools, part->object.name);
         return culprit_pool(part->object.name, is_whole ? "" : problem->location, scene->arena);
     }
     return part->object.type == OBJECT_POOL || part->object.type == OBJECT_NETWORK ? problem->entity_url : NULL;
@@ -272,11 +248,8 @@ static const char *key_of_object(const struct part *part, const char *url, struc
                                   str_eq(url, CULPRIT_CLUSTER) ||
                                   ((traits->flags & PER_POOL_PART) != 0 && (traits->breaks & ~POOL_SERVICE) == 0);
     /* All pools of a silent NFS server have one cause. */
-    const char *server =
-        traits->kind == WARNING_POOL_UNAVAILABLE ? strstr(problem->description, NFS_SILENCE_BEGIN) : NULL;
-    const char *end = server != NULL ? strstr(server, NFS_SILENCE_END) : NULL;
-    if (end != NULL) {
-        return arena_printf(arena, "%s: %.*s", problem->check, (int)(end - server), server);
+    if (traits->kind == WARNING_POOL_UNAVAILABLE && !str_empty(problem->peers)) {
+        return arena_printf(arena, "%s: %s", problem->check, problem->peers);
     }
     return is_about_service ? url : arena_printf(arena, "%s %s", problem->check, url);
 }

@@ -38,8 +38,8 @@ void causes__collect(struct grouping *grouping);
 const struct part *causes__find(const struct grouping *grouping, const struct part *effect);
 /* Sets `key` of the parts that have neither a cause nor a key. */
 void causes__make_keys(const struct grouping *grouping);
-/* Whether `word` is a whole word of the text. */
-bool causes__text_has(const char *text, const char *word);
+/* `list` is separated by spaces, and may be NULL. */
+bool causes__is_in_list(const char *list, const char *name);
 
 /* When the condition began, or now if that is unknown. */
 static inline int64_t grouping__began_ns(const struct grouping *grouping, const struct part *part)

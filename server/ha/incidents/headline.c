@@ -2,7 +2,6 @@
 #include "story.h"
 
 #include "proto/core/text_line.h"
-#include "server/core/warnings/actions.h"
 
 #include <ctype.h>
 #include <stdlib.h>
@@ -38,15 +37,14 @@ static const char *name_object(const struct part *part, struct arena *arena)
     return text_one_line(condition_object_name(part->condition->problem->entity_url, arena), arena);
 }
 
-/* A backup target or a receiver of alerts has no URL in its conditions, but their fixes name it. */
-static const char *name_from_fix(const struct part *part, struct arena *arena)
+/* A backup target or a receiver of alerts has no URL in its conditions, but their actions have it. */
+static const char *name_from_action(const struct part *part)
 {
-    Covey__V1__IncidentStep step = COVEY__V1__INCIDENT_STEP__INIT;
-    actions_add(ACTIONS(&step, actions), part->condition->problem->fix, "", arena);
-    if (step.n_actions == 0) {
+    if (part->advice->n_actions == 0) {
         return "";
     }
-    return str_eq(step.actions[0]->command, "alert test") ? step.actions[0]->name : step.actions[0]->backup_target;
+    const Covey__V1__AdvisedAction *action = part->advice->actions[0];
+    return part->condition->kind == WARNING_ALERT_RECEIVER ? action->name : action->backup_target;
 }
 
 static void add_name(struct name_list *names, const char *name, struct arena *arena)
@@ -110,7 +108,7 @@ void headline__set_title(struct story *story)
             return;
         }
         if (part->traits == root->traits) {
-            add_name(&objects, str_empty(name) ? name_from_fix(part, arena) : name, arena);
+            add_name(&objects, str_empty(name) ? name_from_action(part) : name, arena);
             add_name(&members, story->scene->clustered ? part->condition->problem->location : "", arena);
         }
     }

@@ -4,6 +4,7 @@
 #define COVEY_SERVER_HA_INCIDENTS_INCIDENTS_H
 
 #include "covey/v1/overview.pb-c.h"
+#include "server/model/advice.h"
 #include "server/model/conditions.h"
 
 struct name_list {
@@ -13,11 +14,11 @@ struct name_list {
 /* "a, b and c", or the first names and the number of the others. */
 const char *name_list_join(const struct name_list *names, struct arena *arena);
 
-struct way_back {                 /* of an instance or a volume on an offline member */
-    const char *url;              /* of an instance, or "" */
-    const char *advice, *command; /* see struct holding */
-    bool is_automatic;            /* healing takes it, if that is on */
-    bool is_harmless;             /* it is no last resort */
+struct way_back {         /* of an instance or a volume on an offline member */
+    const char *url;      /* of an instance, or "" */
+    const Advice *advice; /* see struct holding */
+    bool is_automatic;    /* healing takes it, if that is on */
+    bool is_harmless;     /* it is no last resort */
 };
 
 /* Times are Unix nanoseconds, and 0 if unknown. */

@@ -250,10 +250,10 @@ static bool explains_as_peer(const struct grouping *grouping, const struct absen
     case ON_NAMED_PEER:
         if (part->object.type == OBJECT_NETWORK) { /* an evacuated member still passes packets */
             return (absence->silent || reboot_end_ns(grouping->scene, absence->member) > grouping->scene->now_ns) &&
-                   causes__text_has(part->condition->problem->description, absence->member->name) &&
+                   causes__is_in_list(part->condition->problem->peers, absence->member->name) &&
                    is_newer(grouping, absence, part);
         }
-        return causes__text_has(part->condition->problem->description, absence->member->name) &&
+        return causes__is_in_list(part->condition->problem->peers, absence->member->name) &&
                (!absence->silent || is_newer(grouping, absence, part));
     case ON_ANY_PEER:
         return is_newer(grouping, absence, part);

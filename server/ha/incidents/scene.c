@@ -145,7 +145,7 @@ static int read_ways(struct sql *sql, uint64_t id, struct scene_member *member, 
         if (one->advice != NULL) {
             const char *url = one->pool == NULL ? instance_url(arena, "instances", one->project, one->name) : "";
             member->ways[member->way_count++] =
-                (struct way_back){url, one->advice, one->command, one->is_automatic, one->is_harmless};
+                (struct way_back){url, one->advice, one->is_automatic, one->is_harmless};
         }
     }
     return STATUS_OK;

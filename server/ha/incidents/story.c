@@ -3,11 +3,8 @@
 
 #include "proto/core/text_line.h"
 #include "server/core/base/timestamp.h"
-#include "server/core/warnings/actions.h"
 
 #include <string.h>
-
-#define LIST_FIXES "\"covey warning list -c omF\""
 
 /* These keep an incident readable. Each list says how much it leaves out, and `problems` has everything. */
 enum {
@@ -156,12 +153,19 @@ static Covey__V1__IncidentStep *add_one_step(struct story *story, const Covey__V
     return step;
 }
 
+static void append_actions(Covey__V1__AdvisedAction ***list, size_t *count, const Advice *advice, struct arena *arena)
+{
+    for (size_t i = 0; i < advice->n_actions; i++) {
+        *list = arena_grow(arena, *list, *count, sizeof(void *));
+        (*list)[(*count)++] = advice->actions[i];
+    }
+}
+
 /* `step` is NULL if the incident had it already. */
-static void add_actions(const struct story *story, Covey__V1__IncidentStep *step, const struct part *part,
-                        const char *commands)
+static void add_actions(Covey__V1__IncidentStep *step, const Advice *advice, struct arena *arena)
 {
     if (step != NULL) {
-        actions_add(ACTIONS(step, actions), commands, part->condition->problem->entity_url, story->arena);
+        append_actions(&step->actions, &step->n_actions, advice, arena);
     }
 }
 
@@ -174,19 +178,18 @@ static void add_likewise(struct story *story, struct part *const *parts, size_t 
     }
     const char *names = text_one_line(name_objects(parts, count, arena), arena);
     const Covey__V1__Problem *first = parts[0]->condition->problem;
-    Covey__V1__IncidentStep *step = add_one_step(
-        story, first, arena_printf(arena, "Do likewise for %s; " LIST_FIXES " has each fix.", names), false);
+    const Advice *likewise = advise(arena, "Do likewise for %s; %p has each fix.", names, ACTION(arena, WARNING_LIST));
+    Covey__V1__IncidentStep *step = add_one_step(story, first, likewise->text, false);
     for (size_t i = 0; i < count && i < LIKEWISE_MAX; i++) {
-        add_actions(story, step, parts[i], advice_without_last_resort(parts[i]->condition->problem->fix, arena));
+        add_actions(step, advice_first_part(parts[i]->advice, arena), arena);
     }
-    add_actions(story, step, parts[0], LIST_FIXES);
-    step = deletes && strstr(first->fix, CONDITION_LAST_RESORT) != NULL
+    add_actions(step, likewise, arena);
+    step = deletes && !str_empty(parts[0]->advice->last_resort)
                ? add_one_step(story, first, arena_printf(arena, "Delete the old copies of %s in the same way.", names),
                               true)
                : NULL;
     for (size_t i = 0; i < count && i < LIKEWISE_MAX; i++) {
-        const char *last_resort = strstr(parts[i]->condition->problem->fix, CONDITION_LAST_RESORT);
-        add_actions(story, step, parts[i], last_resort != NULL ? last_resort : "");
+        add_actions(step, advice_last_part(parts[i]->advice, arena), arena);
     }
 }
 
@@ -206,7 +209,7 @@ static void add_failovers(struct story *story, struct part *const *parts, size_t
     add_descriptions(story, FACTS(story, lost), lost, lost_count);
     add_descriptions(story, FACTS(story, done), saved, saved_count);
     if (lost_count > 0) {
-        story__add_step(story, lost[0], lost[0]->condition->problem->fix);
+        story__add_step(story, lost[0], lost[0]->advice);
         add_likewise(story, lost + 1, lost_count - 1, true);
     }
     if (story->incident->n_failed == 0) {
@@ -216,30 +219,23 @@ static void add_failovers(struct story *story, struct part *const *parts, size_t
     }
 }
 
-void story__add_next(struct story *story, const char *text)
+void story__add_next(struct story *story, const Advice *plan)
 {
     Covey__V1__Incident *incident = story->incident;
     incident->next = arena_grow(story->arena, incident->next, incident->n_next, sizeof(void *));
-    incident->next[incident->n_next++] = text_one_line(text, story->arena);
-    actions_add(ACTIONS(incident, next_actions), text, "", story->arena);
+    incident->next[incident->n_next++] = plan->text;
+    append_actions(&incident->next_actions, &incident->n_next_actions, plan, story->arena);
 }
 
-void story__add_last_resort(struct story *story, const struct part *part, const char *text, const char *commands)
+void story__add_step(struct story *story, const struct part *part, const Advice *advice)
 {
-    add_actions(story, add_one_step(story, part->condition->problem, text_one_line(text, story->arena), true), part,
-                commands);
-}
-
-void story__add_step(struct story *story, const struct part *part, const char *text)
-{
-    text = text_one_line(text, story->arena);
-    const char *first = advice_without_last_resort(text, story->arena);
-    const char *last_resort = strstr(text, CONDITION_LAST_RESORT);
-    if (!str_empty(first)) {
-        add_actions(story, add_one_step(story, part->condition->problem, first, false), part, first);
+    const Covey__V1__Problem *problem = part->condition->problem;
+    struct arena *arena = story->arena;
+    if (!str_empty(advice->text)) {
+        add_actions(add_one_step(story, problem, advice->text, false), advice_first_part(advice, arena), arena);
     }
-    if (last_resort != NULL) {
-        story__add_last_resort(story, part, last_resort + strlen(CONDITION_LAST_RESORT), last_resort);
+    if (!str_empty(advice->last_resort)) {
+        add_actions(add_one_step(story, problem, advice->last_resort, true), advice_last_part(advice, arena), arena);
     }
 }
 
@@ -254,7 +250,7 @@ static void add_fixes(struct story *story, struct part *const *parts, size_t cou
             continue;
         }
         if (str_eq(fix, previous) || shown++ < STEPS_SHOWN) {
-            story__add_step(story, parts[i], fix);
+            story__add_step(story, parts[i], parts[i]->advice);
             previous = fix;
         } else {
             rest[rest_count++] = parts[i];
@@ -268,7 +264,7 @@ static const char *join_steps(const Covey__V1__Incident *incident, struct arena 
     const char *text = "";
     for (size_t i = 0; i < incident->n_steps; i++) {
         const Covey__V1__IncidentStep *step = incident->steps[i];
-        text = arena_printf(arena, "%s%s%s%s", text, i > 0 ? " " : "", step->destructive ? CONDITION_LAST_RESORT : "",
+        text = arena_printf(arena, "%s%s%s%s", text, i > 0 ? " " : "", step->destructive ? LAST_RESORT_LABEL : "",
                             step->text);
     }
     return text;
@@ -349,7 +345,7 @@ static void tell_kind(struct story *story, struct part *const *parts, size_t cou
         add_effects(story, parts, count);
     }
     if (kind != NULL && kind->next != NULL && story->member == NULL) {
-        story__add_next(story, kind->next);
+        story__add_next(story, advise(story->arena, "%s", kind->next));
     }
     add_fixes(story, parts, count);
 }

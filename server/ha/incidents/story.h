@@ -22,6 +22,7 @@ struct part {
     struct named_object object, culprit;
     bool blames_itself, blames_other; /* its culprit is its own object, or another one */
     struct place place;
+    const Advice *advice; /* never NULL */
 
     const char *key;                   /* equal for the parts of one incident */
     const char *cause_url;             /* of that incident, or NULL */
@@ -44,13 +45,10 @@ struct story {
 /* ---- story.c ---- */
 /* Makes story->incident, and sets the results in its conditions. */
 void story__write(struct story *story);
-void story__add_next(struct story *story, const char *text);
-/* `part` is the condition that the fact or step is about. A step that begins with CONDITION_LAST_RESORT, or that part
- * of it, is destructive. */
+void story__add_next(struct story *story, const Advice *plan);
+/* `part` is the condition that the fact or step is about. A last resort becomes a destructive step of its own. */
 void story__add_done(struct story *story, const struct part *part, const char *text);
-void story__add_step(struct story *story, const struct part *part, const char *text);
-/* For a text with names that users have chosen. The step's actions come from `commands` instead. */
-void story__add_last_resort(struct story *story, const struct part *part, const char *text, const char *commands);
+void story__add_step(struct story *story, const struct part *part, const Advice *advice);
 /* Like name_list_join(), with at most `shown_max` names. */
 const char *story__join_names(const struct name_list *names, size_t shown_max, struct arena *arena);
 

@@ -30,7 +30,7 @@ enum reliance {
     ON_NO_MEMBER,
     ON_OWN_MEMBER, /* it is about that member's absence, failover or restore */
     ON_OWN_DAEMON, /* its member, or that of its instance, if that does not answer */
-    ON_NAMED_PEER, /* likewise, or any absent member that its description names */
+    ON_NAMED_PEER, /* likewise, or any absent member among its peers */
     ON_ANY_PEER,   /* any member that has left before it began */
     ON_VOTERS,     /* likewise, unless that member is only evacuated */
     ON_TRAFFIC,    /* likewise, and only if it begins at about the same time */

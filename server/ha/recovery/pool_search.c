@@ -9,6 +9,7 @@
 #include "server/core/base/names.h"
 #include "server/core/scheduler/reconcile.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/services/instances/run/outdated_start.h"
 #include "server/services/pools/pools.h"
 #include "server/services/transfer/unsearched.h"
@@ -197,7 +198,7 @@ static int warn_of_replaced(struct sql *sql, const struct pool_search *in, const
                          "Instance \"%s\" does not start, because its copy on %s was replaced later than the "
                          "state of the recovered database. Another member has the newer data, and must be online",
                          instance->name, instance->member_name),
-        .fix = ""};
+        .advice = PLAIN_ADVICE("")};
     if (outdated_find_warning(sql, url, in->arena, &known, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -230,7 +231,7 @@ static int warn_of_newer(struct sql *sql, const struct pool_search *in, const st
             arena_printf(in->arena, "%s \"%s\" has newer data on %s, which the recovered database does not list%s",
                          one->kind == VOLUME_ROOT ? "Instance" : "Volume", one->listed.name, one->member_name,
                          one->kind == VOLUME_ROOT ? ". The older copy is not started any more" : ""),
-        .fix = ""};
+        .advice = PLAIN_ADVICE("")};
     if (warnings_settle(sql, WARNING_UNLISTED_DATA, one->listed.url, time_unix_ns(), err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -266,7 +267,8 @@ static int warn_of_others(struct sql *sql, const struct pool_search *in, struct 
                                 "Storage pool \"%s\" on %s has data that the recovered database does not list: %s%s",
                                 last->pool, last->member_name, names,
                                 count > NAMES_MAX ? arena_printf(in->arena, ", and %zu more", count - NAMES_MAX) : ""),
-        .fix = "Run \"covey admin recover\", which imports it. You can then delete what you do not need."};
+        .advice = advise(in->arena, "Run %p, which imports it. You can then delete what you do not need.",
+                         ACTION(in->arena, ADMIN_RECOVER))};
     return warning_raise(sql, &warning, time_unix_ns(), err);
 }
 

@@ -4,10 +4,7 @@
 #include "failover.h"
 #include "proto/core/time_text.h"
 #include "proto/core/time_units.h"
-#include "server/core/base/advice.h"
-#include "server/model/keys/project_name.h"
-
-#include <inttypes.h>
+#include "server/model/advice.h"
 
 enum { NAMED_MAX = 5 }; /* instances; the report counts the others */
 
@@ -16,9 +13,9 @@ struct report {
     struct arena *arena;
     struct online_members online;
     size_t count;
-    const char *replicas;   /* sentences, each after a space */
-    const char *promotions; /* a list of commands */
-    const char *stuck_on;   /* the member's name, if it could not stop an instance; otherwise NULL */
+    Advice *replicas;     /* sentences */
+    Advice *promotions;   /* a list of commands */
+    const char *stuck_on; /* the member's name, if it could not stop an instance; otherwise NULL */
 };
 
 static bool uses_pool(const Covey__Internal__V1__InstanceSpec *spec, const char *pool)
@@ -41,28 +38,28 @@ static const char *name_members(const struct replica_assessment *assessment, str
 }
 
 /* Returns the rest of a sentence about the instance. */
-static const char *predict(const struct instance *instance, const struct replica_assessment *assessment,
-                           const char *promotion, struct arena *arena)
+static Advice *predict(const struct instance *instance, const struct replica_assessment *assessment,
+                       const Advice *promotion, struct arena *arena)
 {
     const int64_t threshold_s = healing_threshold_ms() / 1000, since_ns = data_loss_since_ns(instance->id);
     char time[TIME_TEXT_SIZE];
     if (assessment->usable == 0) {
-        return arena_printf(arena, "cannot start from a replica (%s)", assessment->problems);
+        return advise(arena, "cannot start from a replica (%s)", assessment->problems);
     }
     if (data_loss_blocks_stop(instance->id)) {
-        return arena_printf(arena, "cannot fail over, because %s could not stop it", instance->member_name);
+        return advise(arena, "cannot fail over, because %s could not stop it", instance->member_name);
     }
     if (threshold_s == 0) {
-        return arena_printf(arena, "fails over only with %s, because cluster.healing_threshold is not set", promotion);
+        return advise(arena, "fails over only with %p, because cluster.healing_threshold is not set", promotion);
     }
     if (assessment->suspended) {
-        return arena_printf(arena, "fails over only with %s, because it is stopped with unsent changes", promotion);
+        return advise(arena, "fails over only with %p, because it is stopped with unsent changes", promotion);
     }
     if (since_ns == 0) {
-        return arena_printf(arena, "fails over once it has been unable to use the pool for %" PRId64 " s", threshold_s);
+        return advise(arena, "fails over once it has been unable to use the pool for %zu s", (size_t)threshold_s);
     }
     time_text_utc(since_ns / NS_PER_S + threshold_s, time);
-    return arena_printf(arena, "fails over at %s, unless the pool works again by then", time);
+    return advise(arena, "fails over at %s, unless the pool works again by then", time);
 }
 
 static int add_instance(struct sql *sql, struct report *report, int64_t id, struct arena *scratch, struct error *err)
@@ -88,16 +85,12 @@ static int add_instance(struct sql *sql, struct report *report, int64_t id, stru
     if (replicas_assess(sql, instance, &report->online, NULL, scratch, &assessment, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *promotion =
-        arena_printf(scratch, "\"covey replica promote %s%s\"", advice_word(instance->name, scratch),
-                     project_option(instance->project, scratch));
-    report->replicas =
-        arena_printf(arena, "%s Instance %s has %s on %s, and %s.", report->replicas, instance->name,
-                     assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
-                     predict(instance, &assessment, promotion, scratch));
-    if (!is_stuck) {
-        report->promotions =
-            arena_printf(arena, "%s%s%s", report->promotions, *report->promotions != '\0' ? ", " : "", promotion);
+    const Advice *promotion = ACTION(arena, REPLICA_PROMOTE, .project = instance->project, .instance = instance->name);
+    report->replicas = advise(arena, "%p Instance %s has %s on %s, and %p.", report->replicas, instance->name,
+                              assessment.count == 1 ? "a replica" : "replicas", name_members(&assessment, scratch),
+                              predict(instance, &assessment, promotion, arena));
+    if (!is_stuck && assessment.usable > 0) {
+        report->promotions = advice_join(report->promotions, ", ", promotion, arena);
     }
     return STATUS_OK;
 }
@@ -114,39 +107,39 @@ static int add_instances(struct sql *sql, struct report *report, struct error *e
     return status;
 }
 
-static const char *advise_last_resort(const struct report *report)
+static Advice *advise_last_resort(const struct report *report)
 {
-    const char *text = "";
-    if (*report->promotions != '\0') {
-        text = arena_printf(report->arena, "To continue from the replicas now, run %s. ", report->promotions);
+    struct arena *arena = report->arena;
+    Advice *text = NULL;
+    if (report->promotions != NULL) {
+        text = advise(arena, "To continue from the replicas now, run %p.", report->promotions);
     }
     if (report->stuck_on != NULL) {
-        text = arena_printf(report->arena,
-                            "%sProcesses that wait for a disk cannot be killed. To let such an instance continue from "
-                            "its replica, cut the power of %s, which stops all its instances. ",
-                            text, report->stuck_on);
+        text = advise(arena,
+                      "%p Processes that wait for a disk cannot be killed. To let such an instance continue from its "
+                      "replica, cut the power of %s, which stops all its instances.",
+                      text, report->stuck_on);
     }
-    return text;
+    return text != NULL ? last_resort(arena, "%p The writes since the last replica update stay on that disk.", text)
+                        : NULL;
 }
 
 int data_loss_advise(struct sql *sql, struct condition *condition, struct arena *arena, struct error *err)
 {
-    struct report report = {.condition = condition, .arena = arena, .replicas = "", .promotions = ""};
+    struct report report = {.condition = condition, .arena = arena};
     online_members(&report.online, arena);
     const int status = add_instances(sql, &report, err);
     if (status != STATUS_OK || report.count == 0) {
         return status;
     }
     if (report.count > NAMED_MAX) {
-        report.replicas =
-            arena_printf(arena, "%s Further instances with replicas: %zu; \"covey replica list\" has all.",
-                         report.replicas, report.count - NAMED_MAX);
+        report.replicas = advise(arena, "%p Further instances with replicas: %zu; %p has all.", report.replicas,
+                                 report.count - NAMED_MAX, ACTION(arena, REPLICA_LIST));
     }
     /* A short report has only the first step, so that step names the replicas. */
-    condition->fix = arena_printf(arena,
-                                  "If you can, attach and mount the disk, or remove the cause that \"dmesg\" or the "
-                                  "description gives, because the pool has the newest data.%s " CONDITION_LAST_RESORT
-                                  "%sThe writes since the last replica update stay on that disk.",
-                                  report.replicas, advise_last_resort(&report));
+    condition->advice = advise(arena,
+                               "If you can, attach and mount the disk, or remove the cause that \"dmesg\" or the "
+                               "description gives, because the pool has the newest data. %p %p",
+                               report.replicas, advise_last_resort(&report));
     return STATUS_OK;
 }

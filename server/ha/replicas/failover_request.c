@@ -247,7 +247,7 @@ static int check_replicas_unneeded(uint64_t member, const struct error *why, str
     return error_set(err, STATUS_FAILED_PRECONDITION,
                      "%zu instances of the member have replicas elsewhere that cannot start yet%s%s. %s", count,
                      is_explained ? "" : ": ", is_explained ? "" : why->text,
-                     first->advice != NULL ? first->advice : "");
+                     first->advice != NULL ? first->advice->text : "");
 }
 
 int replicas_secure(struct daemon *daemon, uint64_t member, bool force, struct error *err)

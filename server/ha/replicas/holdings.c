@@ -6,13 +6,12 @@
 #include "proto/core/time_units.h"
 #include "replicas.h"
 #include "salvage.h"
-#include "server/core/base/advice.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
 #include "server/services/instances/run/power.h"
 
-enum { MS_PER_S = 1000 };
+enum { MS_PER_S = 1000, RFC3339_SIZE = 40 };
 
 struct covered_volume { /* it comes back with an instance */
     int64_t id;
@@ -25,7 +24,6 @@ struct survey {
     struct arena scratch; /* for one object */
     struct covered_volume *covered;
     size_t covered_count, advised;
-    const char *command; /* of the latest advice */
 };
 
 static void cover_volume(struct survey *survey, int64_t id, bool fails_over)
@@ -46,9 +44,21 @@ static int find_backup(struct sql *sql, const struct holding *object, struct are
     return newest_backup_find(sql, &name, object->id, arena, out, err);
 }
 
+/* `member` may be NULL. */
+static Advice *restore_action(const struct holding *object, const struct newest_backup *backup, const char *flags,
+                              const char *member, struct arena *arena)
+{
+    char before[RFC3339_SIZE];
+    time_rfc3339(backup->before_ms * NS_PER_MS, before, sizeof before);
+    return ACTION(arena, BACKUP_RESTORE, .backup_target = backup->target, .project = object->project,
+                  .instance = object->pool == NULL ? object->name : NULL, .pool = object->pool,
+                  .volume = object->pool != NULL ? object->name : NULL, .member = member,
+                  .flags = backup->before_ms != 0 ? arena_printf(arena, "%s before=%s", flags, before) : flags);
+}
+
 /* Leaves *advice as it is if the object has no backup. */
-static int advise_backup(struct sql *sql, struct survey *survey, const struct holding *object, const char *options,
-                         const char **advice, struct error *err)
+static int advise_backup(struct sql *sql, struct survey *survey, const struct holding *object, const char *member,
+                         Advice **advice, struct error *err)
 {
     struct arena *arena = &survey->scratch;
     struct newest_backup backup;
@@ -63,16 +73,15 @@ static int advise_backup(struct sql *sql, struct survey *survey, const struct ho
         (object->pool == NULL && instance_load_id(sql, object->id, arena, &instance, err) != STATUS_OK)) {
         return (int)err->code;
     }
-    const char *name = advice_word(
-        object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name, arena);
-    survey->command = arena_printf(survey->out->arena, "\"covey backup restore %s %s%s --in-place --host-is-off%s%s\"",
-                                   advice_word(backup.target, arena), name, project_option(object->project, arena),
-                                   options, backup_before_option(backup.before_ms, arena));
-    *advice = arena_printf(
+    const char *name = object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : object->name;
+    const bool starts = instance != NULL && power_should_run(instance->power.state);
+    const Advice *restore = restore_action(
+        object, &backup, starts ? "in-place host-is-off start" : "in-place host-is-off", member, survey->out->arena);
+    *advice = advise(
         survey->out->arena,
-        "To bring %s%s back from its backup of %s in %s, switch the host off, and run %s. That may give up %s.%s",
+        "To bring %s%s back from its backup of %s in %s, switch the host off, and run %p. That may give up %s.%s",
         object->pool != NULL ? "volume " : "", name, time_text_utc(backup.created_ms / MS_PER_S, created),
-        backup.target, survey->command, backup_loss_text(instance, seconds, arena),
+        backup.target, restore, backup_loss_text(instance, seconds, arena),
         backup.before_ms != 0 ? " Later backups are damaged or incomplete." : "");
     return STATUS_OK;
 }
@@ -99,14 +108,11 @@ static int advise_newer_volumes(struct sql *sql, struct survey *survey, const st
             return (int)err->code;
         }
         if (is_newer) {
-            const char *name = advice_word(arena_printf(arena, "%s/%s", one->pool, one->name), arena);
             object->advice =
-                arena_printf(survey->out->arena,
-                             "%s Volume %s has a newer backup of %s. To use that afterwards, stop %s, and run "
-                             "\"covey backup restore %s %s%s --in-place%s\".",
-                             object->advice, name, time_text_utc(backup.created_ms / MS_PER_S, created), object->name,
-                             advice_word(backup.target, arena), name, project_option(one->project, arena),
-                             backup_before_option(backup.before_ms, arena));
+                advise(survey->out->arena,
+                       "%p Volume %s/%s has a newer backup of %s. To use that afterwards, stop %s, and run %p.",
+                       object->advice, one->pool, one->name, time_text_utc(backup.created_ms / MS_PER_S, created),
+                       object->name, restore_action(&volume, &backup, "in-place", NULL, survey->out->arena));
         }
     }
     return STATUS_OK;
@@ -117,7 +123,7 @@ static int advise_lacking_volume(struct sql *sql, struct survey *survey, const s
                                  const struct replica_choice *choice, struct holding *object, struct error *err)
 {
     const struct replica *replica = choice->chosen->replica;
-    const char *options = arena_printf(&survey->scratch, " --target %s", replica->location), *advice = NULL;
+    Advice *advice = NULL;
     for (size_t i = 0; i < local->count && advice == NULL; i++) {
         const struct volume *one = &local->volumes[i];
         const struct holding volume = {.id = one->id, .project = one->project, .name = one->name, .pool = one->pool};
@@ -125,23 +131,18 @@ static int advise_lacking_volume(struct sql *sql, struct survey *survey, const s
         for (size_t k = 0; k < choice->assessment.parts.count; k++) {
             is_replicated = is_replicated || choice->assessment.parts.items[k].of == one->id;
         }
-        if (!is_replicated && advise_backup(sql, survey, &volume, options, &advice, err) != STATUS_OK) {
+        if (!is_replicated && advise_backup(sql, survey, &volume, replica->location, &advice, err) != STATUS_OK) {
             return (int)err->code;
         }
     }
     if (advice != NULL) {
-        object->advice = arena_printf(survey->out->arena, "The replica of %s on %s first needs a volume. %s",
-                                      object->name, replica->location, advice);
+        object->advice = advise(survey->out->arena, "The replica of %s on %s first needs a volume. %p", object->name,
+                                replica->location, advice);
     }
     return STATUS_OK;
 }
 
 /* ---- replicas ---- */
-
-static const char *start_option(const struct instance *instance)
-{
-    return power_should_run(instance->power.state) ? " --start" : "";
-}
 
 static int advise_replica(struct sql *sql, struct survey *survey, const struct instance *instance,
                           const struct replica_choice *choice, struct holding *object, struct error *err)
@@ -170,19 +171,20 @@ static int advise_replica(struct sql *sql, struct survey *survey, const struct i
         newer_copies_add_volume_backups(sql, choice->chosen, arena, &cost, err) != STATUS_OK) {
         return (int)err->code;
     }
+    Advice *restore = NULL;
     if (verb != NULL) {
-        const char *restore = "";
-        if (advise_backup(sql, survey, object, start_option(instance), &restore, err) != STATUS_OK) {
+        if (advise_backup(sql, survey, object, NULL, &restore, err) != STATUS_OK) {
             return (int)err->code;
         }
-        cost = arena_printf(arena, "%s Its backup in %s %s newer. %s", cost, backup.target, verb, restore);
+        cost = arena_printf(arena, "%s Its backup in %s %s newer.", cost, backup.target, verb);
     }
-    survey->command = arena_printf(survey->out->arena, "\"covey replica promote %s%s%s%s\"", object->name,
-                                   project_option(object->project, arena),
-                                   choice->level == SALVAGE_AS_IS ? " --as-is" : "", fenced ? "" : " --host-is-off");
+    const char *flags =
+        arena_printf(arena, "%s%s", choice->level == SALVAGE_AS_IS ? "as-is " : "", fenced ? "" : "host-is-off");
+    const Advice *promotion = ACTION(survey->out->arena, REPLICA_PROMOTE, .project = object->project,
+                                     .instance = object->name, .flags = flags);
     object->advice =
-        arena_printf(survey->out->arena, "To bring %s back from its replica on %s, %srun %s. %s", object->name,
-                     replica->location, fenced ? "" : "switch the host off, and ", survey->command, cost);
+        advise(survey->out->arena, "To bring %s back from its replica on %s, %srun %p. %s %p", object->name,
+               replica->location, fenced ? "" : "switch the host off, and ", promotion, cost, restore);
     return STATUS_OK;
 }
 
@@ -193,10 +195,9 @@ static bool advise_restore(struct survey *survey, const struct replica_choice *c
     if (member == NULL) {
         return false;
     }
-    survey->command = arena_printf(survey->out->arena, "\"covey cluster restore %s\"", member);
     object->advice =
-        arena_printf(survey->out->arena, "The replica of %s is on %s, which is evacuated. To make it usable, run %s.",
-                     object->name, member, survey->command);
+        advise(survey->out->arena, "The replica of %s is on %s, which is evacuated. To make it usable, run %p.",
+               object->name, member, ACTION(survey->out->arena, CLUSTER_RESTORE, .member = member));
     object->is_harmless = true;
     return true;
 }
@@ -207,11 +208,11 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
 {
     struct arena *arena = &survey->scratch;
     const bool is_sound = choice->chosen != NULL && choice->chosen->replica->state != REPLICA_DAMAGED;
-    const char *options = start_option(instance);
+
     struct followers local;
     if (salvage_list_volumes(sql, instance, arena, &local, err) != STATUS_OK ||
         (is_sound ? advise_lacking_volume(sql, survey, &local, choice, object, err)
-                  : advise_backup(sql, survey, object, options, &object->advice, err)) != STATUS_OK) {
+                  : advise_backup(sql, survey, object, NULL, &object->advice, err)) != STATUS_OK) {
         return (int)err->code;
     }
     if (!is_sound && object->advice != NULL && advise_newer_volumes(sql, survey, &local, object, err) != STATUS_OK) {
@@ -226,16 +227,16 @@ static int advise_other_way(struct sql *sql, struct survey *survey, const struct
     if (choice->assessment.problems != NULL) {
         const bool has_backup = object->advice != NULL;
         if (!has_backup) {
-            survey->command = arena_printf(survey->out->arena, "\"covey cluster give-up %s %s%s --host-is-off\"",
-                                           instance->member_name, object->name, project_option(object->project, arena));
-            object->advice = arena_printf(arena, "To do without %s, switch the host off, and run %s.", object->name,
-                                          survey->command);
+            object->advice =
+                advise(arena, "To do without %s, switch the host off, and run %p.", object->name,
+                       ACTION(survey->out->arena, CLUSTER_GIVE_UP, .member = instance->member_name,
+                              .project = object->project, .instance = object->name, .flags = "host-is-off"));
         }
-        object->advice = arena_printf(
-            survey->out->arena,
-            "No replica of %s can start (%s); remove that cause if you can. %s Its replicas are then deleted%s.",
-            object->name, choice->assessment.problems, object->advice,
-            has_backup ? ", except those that may have more than the backup" : "");
+        object->advice =
+            advise(survey->out->arena,
+                   "No replica of %s can start (%s); remove that cause if you can. %p Its replicas are then deleted%s.",
+                   object->name, choice->assessment.problems, object->advice,
+                   has_backup ? ", except those that may have more than the backup" : "");
     }
     return STATUS_OK;
 }
@@ -278,7 +279,7 @@ static int examine_volume(struct sql *sql, struct survey *survey, struct holding
             object->fate = survey->covered[i].fails_over ? HOLDING_FAILS_OVER : object->fate;
         }
     }
-    return is_covered ? STATUS_OK : advise_backup(sql, survey, object, "", &object->advice, err);
+    return is_covered ? STATUS_OK : advise_backup(sql, survey, object, NULL, &object->advice, err);
 }
 
 /* ---- the list ---- */
@@ -335,7 +336,7 @@ int holdings_read(struct sql *sql, struct holdings *out, struct error *err)
             sql_done(row, ERROR_IGNORED);
             return status;
         }
-        object.command = object.advice != NULL ? survey.command : NULL;
+
         survey.advised += object.advice != NULL;
         out->is_cut = out->advice_max != 0 && survey.advised > out->advice_max;
         if (!out->is_cut) {

@@ -3,6 +3,7 @@
 #ifndef COVEY_SERVER_REPLICAS_HOLDINGS_H
 #define COVEY_SERVER_REPLICAS_HOLDINGS_H
 
+#include "server/model/advice.h"
 #include "server/services/placement/candidates.h"
 
 enum holding_fate {
@@ -17,10 +18,9 @@ struct holding {
     const char *project, *name;
     const char *pool; /* of a custom volume; NULL for an instance */
     enum holding_fate fate;
-    bool is_automatic;   /* healing fails it over, if that is on */
-    bool is_harmless;    /* the advice only prepares the way back */
-    const char *advice;  /* sentences with a complete command, or NULL */
-    const char *command; /* that command, in double quotes */
+    bool is_automatic; /* healing fails it over, if that is on */
+    bool is_harmless;  /* the advice only prepares the way back */
+    Advice *advice;    /* may be NULL */
 };
 
 struct holdings { /* everything lives in `arena` */

@@ -6,9 +6,8 @@
 #include "send_volumes.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
-#include "server/core/base/advice.h"
+#include "server/model/advice.h"
 #include "server/model/keys/key_table.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/storage/volume_contents.h"
 #include "server/services/volumes/replica_exact.h"
 #include "server/services/volumes/snapshots.h"
@@ -351,11 +350,10 @@ static int find_kept(struct sql *sql, const struct replica *newest, const struct
 static struct condition describe(const struct instance *instance, const struct volume *volume, const struct part *part,
                                  const char *snapshot, struct arena *arena)
 {
-    const char *project = project_option(instance->project, arena);
-    const char *restore = volume == NULL
-                              ? arena_printf(arena, "covey snapshot restore %s", instance->name)
-                              : arena_printf(arena, "covey storage volume restore %s %s",
-                                             advice_word(volume->pool, arena), advice_word(volume->name, arena));
+    const Advice *restore = volume == NULL ? ACTION(arena, SNAPSHOT_RESTORE, .project = instance->project,
+                                                    .instance = instance->name, .name = snapshot)
+                                           : ACTION(arena, VOLUME_RESTORE, .project = instance->project,
+                                                    .pool = volume->pool, .volume = volume->name, .name = snapshot);
     return (struct condition){
         .kind = WARNING_REPLICA_EMPTIED,
         .object = CONDITION_INSTANCE,
@@ -364,10 +362,10 @@ static struct condition describe(const struct instance *instance, const struct v
         .part = part->name,
         .cause = arena_printf(arena, "Its %s has become empty. The snapshot \"%s\" has the last replicated contents.",
                               part->name, snapshot),
-        .fix = arena_printf(arena,
-                            "Stop the instance, and run \"%s %s%s\". If the data is not needed, delete that snapshot; "
-                            "for a spool, also set " KEEP_LAST_CONTENTS_KEY "=false.",
-                            restore, advice_word(snapshot, arena), project)};
+        .advice = advise(arena,
+                         "Stop the instance, and run %p. If the data is not needed, delete that snapshot; "
+                         "for a spool, also set " KEEP_LAST_CONTENTS_KEY "=false.",
+                         restore)};
 }
 
 int last_contents_conditions(struct sql *sql, const struct instance *instance, const struct replica *newest,

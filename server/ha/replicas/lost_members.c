@@ -6,7 +6,6 @@
 #include "holdings.h"
 #include "removal_check.h"
 #include "server/cluster/members.h"
-#include "server/core/warnings/actions.h"
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/admission/nics.h"
 
@@ -75,9 +74,10 @@ static Covey__V1__RemovalObject *render_object(const struct holding *object, boo
     out->name = object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : (char *)object->name;
     out->project = (char *)object->project;
     out->outcome = (char *)outcome_of(object, answers);
-    out->advice = (char *)(object->advice != NULL && !answers ? object->advice : "");
-    if (!str_empty(out->advice)) {
-        actions_add(ACTIONS(out, actions), object->command, "", arena);
+    if (object->advice != NULL && !answers) {
+        out->advice = object->advice->text;
+        out->actions = object->advice->actions;
+        out->n_actions = object->advice->n_actions;
     }
     return out;
 }

@@ -58,7 +58,7 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
                              "%s The replica%s%s on %s had data that the instance lacks, and is now instance \"%s\"; "
                              "%s copies from it.",
                              *text, date_s != 0 ? " of " : "", date_s != 0 ? time_text_utc(date_s, taken) : "",
-                             sql_text(row, 1), sql_text(row, 0), advice.command);
+                             sql_text(row, 1), sql_text(row, 0), advice.command->text);
     }
     return sql_done(row, err);
 }
@@ -170,14 +170,14 @@ static int add_backup(struct sql *sql, const struct stored_name *name, int64_t v
         return STATUS_OK;
     }
     const char *source =
-        volume != 0 ? advice_word(arena_printf(arena, "%s/%s", name->pool, name->name), arena) : name->name;
+        volume != 0 ? shell_word(arena_printf(arena, "%s/%s", name->pool, name->name), arena) : name->name;
     *text = arena_printf(arena,
                          "%s %s of %s in %s %s newer than the replica on %s; \"covey backup restore %s %s "
                          "%s%s%s\" restores a copy.",
                          *text, volume != 0 ? arena_printf(arena, "The backup of volume %s", source) : "Its backup",
                          time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
-                         chosen->replica->location, advice_word(backup.target, arena), source,
-                         advice_word(arena_printf(arena, "%.56s-backup", name->name), arena),
+                         chosen->replica->location, shell_word(backup.target, arena), source,
+                         shell_word(arena_printf(arena, "%.56s-backup", name->name), arena),
                          project_option(name->project, arena), backup_before_option(backup.created_ms + 1, arena));
     return STATUS_OK;
 }

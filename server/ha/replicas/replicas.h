@@ -55,10 +55,10 @@ int replicas_refusal(struct sql *sql, const struct instance *instance, const str
                      uint64_t member, const char **out, struct arena *arena, struct error *err);
 
 struct replica_shortage {
-    const char *reason;  /* a sentence; NULL if enough members can take a replica */
-    const char *fix;     /* of a lasting shortage; NULL if the condition's default fits */
-    const char *culprit; /* see struct condition */
-    bool lasting;        /* it would remain if all members were online and in service */
+    const char *reason;               /* a sentence; NULL if enough members can take a replica */
+    struct Covey__V1__Advice *advice; /* for a lasting shortage; NULL if the condition's default fits */
+    const char *culprit;              /* see struct condition */
+    bool lasting;                     /* it would remain if all members were online and in service */
 };
 /* Inside a transaction. The texts live in `arena`. */
 int replicas_shortage(struct sql *sql, const struct instance *instance, const struct online_members *online,

@@ -331,6 +331,7 @@ static void update_warning(const struct sending *in, const struct error *failure
     const struct warning warning = {
         .kind = WARNING_REPLICAS_MISSING,
         .culprit = culprit != NULL ? culprit : "",
+        .peers = failure->code != STATUS_OK ? in->failed_on : NULL,
         .project = instance->project,
         .entity_url = instance_url(arena, "instances", instance->project, instance->name),
         .message = reason != NULL ? arena_printf(arena, "Instance \"%s\": %s", instance->name, reason) : NULL};
@@ -476,6 +477,7 @@ static bool review_targets(struct sending *in, struct error *first)
         if (rank_failure(why) > rank_failure(first)) {
             *first = *why;
             in->culprit = blame_target(in, i, first);
+            in->failed_on = in->targets.names[i];
         }
     }
     return has_failed;

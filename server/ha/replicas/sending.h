@@ -39,6 +39,7 @@ struct sending {
     struct source_hold hold; /* while it lasts, so does the job */
     bool is_updated;         /* a suitable member has a current replica */
     const char *culprit;     /* of the failure on a target, or NULL; see struct condition */
+    const char *failed_on;   /* the name of that target, or NULL */
     bool has_foreign;        /* a replica from which the instance is not known to descend */
     bool has_passed;         /* its turn, so other updates may have run since the snapshot */
     bool retries_setbacks;   /* the first attempt at a user's request tries every member */

@@ -3,9 +3,9 @@
 
 #include "followers.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
 #include "server/model/devices/volume_source.h"
-#include "server/model/keys/project_name.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/own.h"
 
@@ -124,17 +124,15 @@ static int list_refusals(struct sql *sql, const struct instance *instance, const
     return STATUS_OK;
 }
 
-static const char *advise_small_cluster(const struct instance *instance, size_t possible, struct arena *arena)
+static Advice *advise_small_cluster(const struct instance *instance, size_t possible, struct arena *arena)
 {
-    const char *command = arena_printf(arena, "\"covey config set %s%s replica.members=%zu\"", instance->name,
-                                       project_option(instance->project, arena), possible);
+    const Advice *lowering = ACTION(arena, CONFIG_SET, .project = instance->project, .instance = instance->name,
+                                    .config = {{REPLICA_MEMBERS, arena_printf(arena, "%zu", possible)}});
     if (possible > 0) {
-        return arena_printf(arena, "Add a host to the cluster, or lower the number of replicas with %s.", command);
+        return advise(arena, "Add a host to the cluster, or lower the number of replicas with %p.", lowering);
     }
-    return arena_printf(arena,
-                        "Add a host to the cluster. " CONDITION_LAST_RESORT
-                        "To do without replicas, run %s. The instance then cannot fail over.",
-                        command);
+    return advise(arena, "Add a host to the cluster. %p",
+                  last_resort(arena, "To do without replicas, run %p. The instance then cannot fail over.", lowering));
 }
 
 int replicas_shortage(struct sql *sql, const struct instance *instance, const struct online_members *online,
@@ -157,7 +155,7 @@ int replicas_shortage(struct sql *sql, const struct instance *instance, const st
         bool too_few = false;
         buf_printf(&text, "Only %zu of the %zu wanted replicas can be placed", possible, wanted);
         status = list_refusals(sql, instance, query, &text, &too_few, &scratch, err);
-        out->fix = too_few ? advise_small_cluster(instance, possible, arena) : NULL;
+        out->advice = too_few ? advise_small_cluster(instance, possible, arena) : NULL;
         out->culprit = too_few ? CULPRIT_CLUSTER : find_culprit(instance, query, out->lasting, arena);
         out->reason = arena_strdup(arena, text.data);
     }
@@ -174,7 +172,7 @@ struct condition replicas_impossible(const char *project, const char *name, cons
                               .name = name,
                               .by_leader = true,
                               .cause = shortage->reason,
-                              .fix = shortage->fix,
+                              .advice = shortage->advice,
                               .culprit = shortage->culprit};
 }
 

@@ -20,6 +20,7 @@
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
 #include "server/services/instances/run/power.h"
 #include "server/services/pools/remote.h"
@@ -119,6 +120,9 @@ static void note_conditions(struct sweep *in, const struct instance *one, const 
         condition.kind = WARNING_FAILOVER_SUSPENDED;
         condition.member = one->member;
         condition.culprit = NULL;
+        if (assessment->usable == 0) { /* the kind's advice would offer a promotion */
+            condition.advice = advise(&in->arena, "Boot %s, which has the newest data.", one->member_name);
+        }
         condition.cause = assessment->suspension;
         add_condition(in, condition);
     }

@@ -2,6 +2,7 @@
 #include "unfit.h"
 
 #include "replicas.h"
+#include "server/model/advice.h"
 
 enum { NAMES_SHOWN_MAX = 8 }; /* in one condition; the other instances are counted */
 
@@ -10,7 +11,8 @@ struct unfit_finding {
     const char *part;  /* identifies the cause on that member */
     const char *pool;  /* that is the cause, or NULL */
     const char *cause; /* "MEMBER has no ...", as the first instance has found it */
-    const char *fix, *culprit;
+    const char *culprit;
+    Advice *advice;
     const char *names;
     size_t instance_count;
 };
@@ -20,22 +22,22 @@ struct sound_needs {
     struct needs needs;
 };
 
-static const char *advise(const struct placement_member *member, struct arena *arena)
+static Advice *advise_on(const struct placement_member *member, struct arena *arena)
 {
-    const char *check = "To check the result, run \"covey doctor\".";
+    const Advice *check = advise(arena, "To check the result, run %p.", ACTION(arena, DOCTOR));
     switch (member->fit.cause) {
     case FIT_POOL_FULL:
-        return arena_printf(arena, "Free space in that pool on %s, or enlarge it. %s", member->name, check);
+        return advise(arena, "Free space in that pool on %s, or enlarge it. %p", member->name, check);
     case FIT_POOL_BROKEN:
     case FIT_POOL_DAMAGED:
-        return arena_printf(arena, "Repair that pool on %s. %s", member->name, check);
+        return advise(arena, "Repair that pool on %s. %p", member->name, check);
     case FIT_NETWORK_FAULT:
-        return arena_printf(arena, "Repair that network on %s. %s", member->name, check);
+        return advise(arena, "Repair that network on %s. %p", member->name, check);
     default:
-        return arena_printf(arena,
-                            "Add what is missing to the host of %s, or change the instances' device to something that "
-                            "it has. %s",
-                            member->name, check);
+        return advise(arena,
+                      "Add what is missing to the host of %s, or change the instances' device to something that "
+                      "it has. %p",
+                      member->name, check);
     }
 }
 
@@ -58,7 +60,7 @@ static struct unfit_finding *find_or_add(struct unfit_survey *survey, const stru
         .part = arena_strdup(arena, part),
         .pool = is_pool ? arena_strdup(arena, fit->source) : NULL,
         .cause = arena_printf(arena, is_pool ? "On %s, %s" : "%s %s", member->name, fit_explain(fit, scratch)),
-        .fix = advise(member, arena),
+        .advice = advise_on(member, arena),
         .culprit = replicas_culprit(member, arena)};
     return &survey->findings[survey->count++];
 }
@@ -168,6 +170,6 @@ struct condition unfit_condition(const struct unfit_survey *survey, size_t index
                               .cause = arena_printf(survey->arena, "%s, so %s %s%s could not fail over to it.",
                                                     finding->cause, count == 1 ? "instance" : "the instances",
                                                     finding->names, more),
-                              .fix = finding->fix,
+                              .advice = finding->advice,
                               .culprit = finding->culprit};
 }

@@ -15,6 +15,7 @@
 #include "server/core/operations/interrupt.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/model/storage/volume_disks.h"
 #include "server/services/instances/move/replica_swap.h"
 #include "server/services/instances/move/source_places.h"
@@ -676,19 +677,16 @@ static void send_missed_change(struct verification *in)
     }
 }
 
-static const char *describe_source_fix(const struct verification *in)
+static Advice *advise_on_source(const struct verification *in)
 {
     const struct instance *instance = in->instance;
-    const char *object = str_eq(instance->project, default_project)
-                             ? instance->name
-                             : arena_printf(in->arena, "%s --project %s", instance->name, instance->project);
-    return arena_printf(
+    return advise(
         in->arena,
         "Check the instance's files and the disks of its member. If the files are damaged, promote a replica or "
-        "restore a backup; a damaged snapshot can also be deleted. When they are right, run \"covey replica update "
-        "--read-all %s\" and "
-        "\"covey replica verify %s\".",
-        object, object);
+        "restore a backup; a damaged snapshot can also be deleted. When they are right, run %p and %p.",
+        ACTION(in->arena, REPLICA_UPDATE, .project = instance->project, .instance = instance->name,
+               .flags = "read-all"),
+        ACTION(in->arena, REPLICA_VERIFY, .project = instance->project, .instance = instance->name));
 }
 
 /* Whatever no repair will settle remains a warning until a verification succeeds. */
@@ -700,7 +698,8 @@ static void update_warning(const struct verification *in)
                               .entity_url = instance_url(in->arena, "instances", instance->project, instance->name)};
     for (const struct comparison *one = in->items; one < in->items + in->count; one++) {
         if (one->outcome != OUTCOME_EQUAL && !one->is_replaced) {
-            warning.fix = in->doubts_source || in->needs_update ? describe_source_fix(in) : "";
+            warning.advice = in->doubts_source || in->needs_update ? advise_on_source(in) : NULL;
+            warning.peers = one->replica->location;
             warning.message =
                 arena_printf(in->arena, "Instance \"%s\" failed the verification of its replicas: %s on %s: %s",
                              instance->name, one->name, one->replica->location, one->reason);

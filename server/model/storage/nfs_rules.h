@@ -16,10 +16,6 @@
 /* The pool is created without its server. */
 #define POOL_MOUNT_LATER "volatile.nfs.mount_later"
 
-/* The error of a server that hangs or is absent has its name between these. */
-#define NFS_SILENCE_BEGIN "The NFS server "
-#define NFS_SILENCE_END " does not answer"
-
 /* The errors of these state only the rule. */
 int nfs_host_check(const char *value, struct error *err);
 int nfs_path_check(const char *value, struct error *err);

@@ -6,6 +6,7 @@
 #include "proto/core/time_units.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
 #include "server/model/keys/acme_rules.h"
 #include <stdatomic.h>
 #include <string.h>
@@ -96,7 +97,7 @@ static void report(const struct acme_row *row, const char *undelivered, struct a
         found[count++] = (struct condition){
             .part = "delivery",
             .cause = arena_printf(arena, "Members have not installed the ACME certificate: %s", undelivered),
-            .fix = "Remove the cause; the leader keeps trying."};
+            .advice = PLAIN_ADVICE("Remove the cause; the leader keeps trying.")};
     }
     for (size_t i = 0; i < count; i++) {
         found[i].kind = WARNING_ACME;

@@ -6,8 +6,8 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "proto/core/time_units.h"
-#include "server/core/base/advice.h"
 #include "server/core/base/timestamp.h"
+#include "server/model/advice.h"
 #include "server/model/backups/catalog_restore.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/backups/recover/recover.h"
@@ -412,7 +412,7 @@ static bool note_other_cluster(const struct cluster_choice *in, const struct bac
                               "Cluster %s has a backup under this name, of %s. To use it, run \"covey backup restore "
                               "%s %s%s\" after this restore",
                               other.backup->name.cluster, stored_time_text(other.backup, in->arena),
-                              other.backup->target, advice_word(other.backup->key, in->arena),
+                              other.backup->target, shell_word(other.backup->key, in->arena),
                               project_option(object->name.project, in->arena)));
     return true;
 }

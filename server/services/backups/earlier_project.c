@@ -4,8 +4,8 @@
 #include "backups.h"
 #include "proto/core/json_text.h"
 #include "proto/core/time_units.h"
-#include "server/core/base/advice.h"
 #include "server/core/base/project.h"
+#include "server/model/advice.h"
 #include "server/model/keys/project_name.h"
 #include "stored.h"
 
@@ -261,7 +261,7 @@ void earlier_project_exclude(struct restore_choice *choice, const json_t *config
                                   "The backup under this name is from an earlier %s, and is not used. "
                                   "If the present project's clients may read it, run \"covey backup restore %s %s "
                                   "NEW-NAME%s\" after this restore",
-                                  namesake, object->backup->target, advice_word(object->backup->key, arena),
+                                  namesake, object->backup->target, shell_word(object->backup->key, arena),
                                   project_option(object->name.project, arena)));
         object->backup = NULL;
         object->is_predecessor = false;

@@ -1,6 +1,7 @@
 /* What is wrong with Ceph's daemons, and how to repair it; see plan.h. */
 #include "plan.h"
 
+#include "server/model/advice.h"
 #include "server/model/conditions.h"
 
 enum {
@@ -97,7 +98,7 @@ struct faults {
     bool lacks_copies; /* so nothing can be removed yet */
 };
 
-static void add_fault(struct faults *faults, const char *part, const char *cause, const char *fix)
+static void add_fault(struct faults *faults, const char *part, const char *cause, Advice *advice)
 {
     for (size_t i = 0; i < faults->count; i++) {
         if (str_eq(faults->list[i].part, part)) {
@@ -105,7 +106,7 @@ static void add_fault(struct faults *faults, const char *part, const char *cause
         }
     }
     faults->list = arena_grow(faults->arena, faults->list, faults->count, sizeof *faults->list);
-    faults->list[faults->count++] = (struct ceph_fault){part, cause, fix};
+    faults->list[faults->count++] = (struct ceph_fault){part, cause, advice};
 }
 
 /* For a daemon that is down. Returns false if its host is online, so that the fault is the daemon's own. */
@@ -117,10 +118,10 @@ static bool add_absent_host(struct faults *faults, const char *ceph_name)
         return false;
     }
     add_fault(faults, ceph_name, arena_printf(faults->arena, "Ceph's daemons on %s are down.", name),
-              arena_printf(faults->arena,
-                           "Start the host. " CONDITION_LAST_RESORT
-                           "If it is lost for good, run \"covey ceph remove-host %s\"%s.",
-                           name, faults->lacks_copies ? " when Ceph serves again" : ""));
+              advise(faults->arena, "Start the host. %p",
+                     last_resort(faults->arena, "If it is lost for good, run %p%s.",
+                                 ACTION(faults->arena, CEPH_REMOVE_HOST, .member = name),
+                                 faults->lacks_copies ? " when Ceph serves again" : "")));
     return true;
 }
 
@@ -130,17 +131,14 @@ static void add_osd_fault(struct faults *faults, const struct ceph_osd *osd)
     const char *name = arena_printf(arena, "osd.%d", osd->id);
     if (str_empty(osd->host)) {
         add_fault(faults, name, arena_printf(arena, "Ceph's %s has never started.", name),
-                  arena_printf(arena,
-                               "Unless \"covey ceph add\" is still running, repeat it or run \"covey ceph remove %s\".",
-                               name));
+                  advise(arena, "Unless %p is still running, repeat it or run %p.",
+                         ACTION(arena, CEPH_ADD, .member = READER_CHOOSES), ACTION(arena, CEPH_REMOVE, .name = name)));
     } else if (!add_absent_host(faults, osd->host)) {
         add_fault(faults, name,
                   arena_printf(arena, "Ceph's %s on %s is down; its disk was %s.", name,
                                ceph_hosts_name(faults->hosts, osd->host), osd->disk),
-                  arena_printf(arena,
-                               "See \"journalctl -u ceph-osd@%d\" there. If the disk has failed, run \"covey ceph "
-                               "replace %s NEW-DISK\".",
-                               osd->id, name));
+                  advise(arena, "See \"journalctl -u ceph-osd@%d\" there. If the disk has failed, run %p.", osd->id,
+                         ACTION(arena, CEPH_REPLACE, .name = name)));
     }
 }
 
@@ -165,11 +163,11 @@ static void add_copies_fault(struct faults *faults, const struct ceph_state *sta
         ids.len > 0 ? arena_printf(faults->arena, "run \"ceph osd down%s; ceph osd out%s\", and ", ids.data, ids.data)
                     : "";
     add_fault(faults, "copies", "Ceph's disks on several hosts are down or unreachable, so data has too few copies.",
-              arena_printf(faults->arena,
-                           "Start those hosts or disks. If they are lost for good, %sadd disks on other hosts with "
-                           "\"covey ceph add\" or \"covey cluster form --join --ceph-disk DISK\". Ceph serves again "
-                           "when all data has two copies.",
-                           give_up));
+              advise(faults->arena,
+                     "Start those hosts or disks. If they are lost for good, %sadd disks on other hosts with %p or %p. "
+                     "Ceph serves again when all data has two copies.",
+                     give_up, ACTION(faults->arena, CEPH_ADD, .member = READER_CHOOSES),
+                     ACTION(faults->arena, CLUSTER_FORM, .flags = "join ceph-disk=DISK")));
     buf_free(&ids);
 }
 
@@ -183,19 +181,15 @@ static void add_monitor_faults(struct faults *faults, const struct ceph_state *s
     if (type != NULL && !add_absent_host(faults, name)) {
         add_fault(faults, arena_printf(arena, "%s.%s", type, name),
                   arena_printf(arena, "Ceph's %s on %s is down.", monitor->in_quorum ? "manager" : "monitor", member),
-                  arena_printf(arena,
-                               "See \"journalctl -u ceph-%s@%s\" there; \"covey ceph add %s=DISK\" with one of Ceph's "
-                               "disks starts it again.",
-                               type, name, member));
+                  advise(arena, "See \"journalctl -u ceph-%s@%s\" there; %p with one of Ceph's disks starts it again.",
+                         type, name, ACTION(arena, CEPH_ADD, .member = member)));
     }
     if (state->has_cephfs && ceph_state_find_metadata_server(state, monitor->member) == NULL &&
         !add_absent_host(faults, name)) {
         add_fault(faults, arena_printf(arena, "mds.%s", name),
                   arena_printf(arena, "Ceph's metadata server on %s is down.", member),
-                  arena_printf(arena,
-                               "See \"journalctl -u ceph-mds@" CEPH_METADATA_SERVER
-                               "%s\" there; \"covey ceph add-cephfs\" starts it again.",
-                               name));
+                  advise(arena, "See \"journalctl -u ceph-mds@" CEPH_METADATA_SERVER "%s\" there; %p starts it again.",
+                         name, ACTION(arena, CEPH_ADD_CEPHFS)));
     }
 }
 
@@ -205,13 +199,14 @@ static void add_pool_faults(struct faults *faults, const struct ceph_state *stat
         add_fault(
             faults, "min_size",
             arena_printf(faults->arena, "The OSD pool %s confirms writes that only one disk has.", state->unsafe_pool),
-            arena_printf(faults->arena, "When two hosts have the data, run \"ceph osd pool set %s min_size 2\".",
-                         state->unsafe_pool));
+            advise(faults->arena, "When two hosts have the data, run \"ceph osd pool set %s min_size 2\".",
+                   state->unsafe_pool));
     }
     if (state->has_lost_cephfs && faults->hosts->use_cephfs) {
         add_fault(faults, "cephfs", "Ceph has the OSD pools of CephFS, but its monitors do not know the file system.",
-                  "If the monitors were rebuilt, run \"ceph fs new " CEPH_FS " " CEPH_FS "-metadata " CEPH_FS
-                  "-data --force --recover; ceph fs set " CEPH_FS " joinable true; covey ceph add-cephfs\".");
+                  PLAIN_ADVICE("If the monitors were rebuilt, run \"ceph fs new " CEPH_FS " " CEPH_FS
+                               "-metadata " CEPH_FS "-data --force --recover; ceph fs set " CEPH_FS
+                               " joinable true; covey ceph add-cephfs\"."));
     }
 }
 
@@ -234,12 +229,14 @@ size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts 
         add_fault(&faults, "hosts",
                   arena_printf(arena, "Ceph has disks on %zu host%s, so it cannot survive the loss of a host.",
                                with_disks, with_disks == 1 ? "" : "s"),
-                  "Run \"covey ceph add MEMBER=DISK\" until three members have a disk.");
+                  advise(arena, "Run %p until three members have a disk.",
+                         ACTION(arena, CEPH_ADD, .member = READER_CHOOSES)));
     } else if (state->monitor_count < CEPH_MONITORS) {
         add_fault(&faults, "hosts",
                   arena_printf(arena, "Ceph has %zu monitor%s, so it cannot survive the loss of a host.",
                                state->monitor_count, state->monitor_count == 1 ? "" : "s"),
-                  "Run \"covey ceph add MEMBER=DISK\" with one of Ceph's disks, which starts the missing monitors.");
+                  advise(arena, "Run %p with one of Ceph's disks, which starts the missing monitors.",
+                         ACTION(arena, CEPH_ADD, .member = READER_CHOOSES)));
     }
     *out = faults.list;
     return faults.count;

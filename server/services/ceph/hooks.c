@@ -154,7 +154,7 @@ size_t ceph_list_conditions(int64_t timeout_ms, struct arena *arena, struct cond
                                        .object = CONDITION_HOST,
                                        .part = faults[i].part,
                                        .cause = faults[i].cause,
-                                       .fix = faults[i].fix};
+                                       .advice = faults[i].advice};
     }
     return count;
 }

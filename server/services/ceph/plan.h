@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/ceph.pb-c.h"
 #include "server/agent/ceph/state.h"
+#include "server/model/advice.h"
 
 typedef Covey__V1__CephChange CephChange;
 typedef Covey__Internal__V1__CephTask CephTask;
@@ -76,7 +77,8 @@ bool ceph_lacks_manager(const struct ceph_state *state, const struct ceph_monito
 /* Whether Ceph lists OSDs as up on hosts that nobody reaches, and has too few other hosts to notice their failure. */
 bool ceph_has_unwatched_osds(const struct ceph_state *state, const struct ceph_hosts *hosts);
 struct ceph_fault {
-    const char *part, *cause, *fix;
+    const char *part, *cause;
+    Advice *advice;
 };
 /* Lists the daemons that are down or missing, and the settings that endanger data. */
 size_t ceph_list_faults(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena,

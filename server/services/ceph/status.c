@@ -1,5 +1,6 @@
 /* Ceph's state and verdict as the API shows them; see plan.h. */
 #include "plan.h"
+#include "server/model/advice.h"
 
 static void describe_daemons(const struct ceph_state *state, const struct ceph_hosts *hosts, struct arena *arena,
                              Covey__V1__CephStatus *status)
@@ -69,7 +70,7 @@ Covey__V1__CephStatus *ceph_describe(const struct ceph_state *state, const struc
                        status);
     }
     for (size_t i = 0; i < verdict.fault_count; i++) {
-        describe_fault(verdict.faults[i].cause, verdict.faults[i].fix, arena, status);
+        describe_fault(verdict.faults[i].cause, advice_text(verdict.faults[i].advice, arena), arena, status);
     }
     status->health_checks = (char **)state->checks;
     status->n_health_checks = state->check_count;

@@ -70,7 +70,8 @@ int server__mark_global(struct sql *sql, const char *key, bool active, struct er
 /* The cause and the fix for this member's keys or the global ones. The cause is "" if all are active. */
 static struct condition describe_inactive(bool local, struct arena *arena)
 {
-    const char *names = NULL, *removals = "";
+    const char *names = NULL, *target = local ? advice_own_target(arena) : NULL;
+    Advice *removals = NULL;
     for (size_t i = 0; i < server_keys.count; i++) {
         const struct config_key *key = &server_keys.keys[i];
         if (key->local != local || !server_key_was_ignored(key->name)) {
@@ -80,23 +81,24 @@ static struct condition describe_inactive(bool local, struct arena *arena)
         const char *value = server__stored_value(key, &active, arena);
         if (!active && !str_empty(value) && !str_eq(value, key->fallback)) {
             names = names == NULL ? key->name : arena_printf(arena, "%s, %s", names, key->name);
-            removals = arena_printf(arena, "%s %s=", removals, key->name);
+            removals =
+                advice_join(removals, " and ", ACTION(arena, CONFIG_UNSET, .part = key->name, .member = target), arena);
         }
     }
     if (names == NULL) {
         return (struct condition){.kind = WARNING_INACTIVE_KEYS, .cause = ""};
     }
-    const char *target = local ? advice_own_target(arena) : "";
+
     return (struct condition){
         .kind = WARNING_INACTIVE_KEYS,
         .cause = arena_printf(arena,
                               "An earlier version stored these keys without effect, and they stay inactive until they "
                               "are set again: %s. Use \"covey config set\"; with lxc or incus, unset the key first",
                               names),
-        .fix = arena_printf(arena,
-                            "To use a key, set it again with \"covey config set KEY=VALUE%s\". If you need none of "
-                            "the keys, remove them with \"covey config set%s%s\".",
-                            target, removals, target)};
+        .advice =
+            advise(arena, "To use a key, set it again with %p. If you need none of the keys, remove them with %p.",
+                   ACTION(arena, CONFIG_SET, .member = target, .config = {{READER_CHOOSES, .placeholder = "VALUE"}}),
+                   removals)};
 }
 
 void server__review_local_inactive(void)
@@ -128,7 +130,7 @@ static void review_global(void)
     struct arena arena;
     arena_init(&arena);
     const struct condition inactive = describe_inactive(false, &arena);
-    const struct warning warning = {.kind = inactive.kind, .message = inactive.cause, .fix = inactive.fix};
+    const struct warning warning = {.kind = inactive.kind, .message = inactive.cause, .advice = inactive.advice};
     bool raised = false;
     if (!str_empty(warning.message)) {
         warnings_raise(the_daemon, &warning);

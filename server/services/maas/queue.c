@@ -5,7 +5,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/instances/instance.h"
 #include "sync.h"
 #include <stdatomic.h>
@@ -119,7 +119,7 @@ static int store_refusal(struct pass *pass, const struct maas_row *row, const ch
     if (str_empty(row->wanted.name)) {
         warning->message = arena_printf(&pass->arena, "Failed to delete the device \"%s\": %s", row->identity.hostname,
                                         warning->message);
-        warning->fix = "Allow the deletion in MAAS, or delete the device there.";
+        warning->advice = PLAIN_ADVICE("Allow the deletion in MAAS, or delete the device there.");
     } else {
         warning->project = row->wanted.project;
         warning->entity_url = instance_url(&pass->arena, "instances", row->wanted.project, row->wanted.name);
@@ -175,7 +175,7 @@ static int write_resolved(struct sql *sql, void *ud, struct buf *result, struct 
 struct inactive_keys {
     struct arena *arena;
     const char *names; /* "" if there are none */
-    const char *fix;   /* for the first one */
+    Advice *advice;    /* for the first one */
 };
 
 static int read_inactive_keys(struct sql *sql, void *ud, struct error *err)
@@ -189,9 +189,9 @@ static int read_inactive_keys(struct sql *sql, void *ud, struct error *err)
     for (in->names = ""; sql_next(s);) {
         const char *key = sql_text(s, 0), *network = sql_text(s, 1);
         if (str_empty(in->names)) {
-            in->fix = arena_printf(in->arena,
-                                   "Run \"covey network unset %s %s%s\". If you need the key, set it again afterwards.",
-                                   network, key, project_option(sql_text(s, 2), in->arena));
+            in->advice =
+                advise(in->arena, "Run %p. If you need the key, set it again afterwards.",
+                       ACTION(in->arena, NETWORK_UNSET, .project = sql_text(s, 2), .name = network, .part = key));
         }
         in->names = arena_printf(in->arena, "%s%s%s of network \"%s\"", in->names, str_empty(in->names) ? "" : ", ",
                                  key, network);
@@ -212,8 +212,10 @@ static int update_warnings(struct obsolete *obsolete, bool reviewed, struct erro
                                            "An earlier version stored these keys without effect, and they stay "
                                            "inactive until they are unset and set again: %s",
                                            inactive.names);
-        warn_once(&(struct warning){
-            .kind = WARNING_INACTIVE_KEYS, .entity_url = INACTIVE_ENTITY, .message = message, .fix = inactive.fix});
+        warn_once(&(struct warning){.kind = WARNING_INACTIVE_KEYS,
+                                    .entity_url = INACTIVE_ENTITY,
+                                    .message = message,
+                                    .advice = inactive.advice});
     }
     if (daemon_read(the_daemon, DB_LINEARIZABLE, read_obsolete, obsolete, NULL, err) != STATUS_OK) {
         return (int)err->code;

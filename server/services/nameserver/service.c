@@ -67,7 +67,7 @@ static void *supervise(void *ud)
         const struct condition condition = {.kind = WARNING_ADDRESS_UNAVAILABLE,
                                             .object = CONDITION_ZONES,
                                             .cause = err.text,
-                                            .fix = advice_for_address(ADDRESS_KEY, &arena)};
+                                            .advice = advice_for_address(ADDRESS_KEY, &arena)};
         pthread_mutex_lock(&listening.lock);
         if ((listening.server == NULL || !running) && listen_on(listening.wanted, &err) != STATUS_OK) {
             condition_set(&condition);

@@ -9,6 +9,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/services/chassis/chassis.h"
 #include "stall.h"
 
@@ -284,8 +285,11 @@ static void report_uplinks(struct round *round)
                 .by_leader = true,
                 .member = call->member,
                 .cause = arena_strdup(&round->arena, cause),
-                .fix = "Restore or free the interface, which is then connected automatically, or choose another with "
-                       "\"covey network set UPLINK parent=INTERFACE --target MEMBER\"."};
+                .advice = advise(
+                    &round->arena,
+                    "Restore or free the interface, which is then connected automatically, or choose another with %p.",
+                    ACTION(&round->arena, NETWORK_SET, .name = READER_CHOOSES, .member = READER_CHOOSES,
+                           .config = {{"parent", .placeholder = "INTERFACE"}}))};
         }
     }
     conditions_replace(WARNING_UPLINK, true, lost, count);
@@ -306,10 +310,10 @@ static struct condition describe_stall(struct round *round, const struct call *c
                                "OVN's southbound database does not answer at the address that ovn-controller uses, so "
                                "new OVN ports and other changes do not work on this member: %s",
                                round->heartbeat.southbound_error);
-    stall.fix =
+    stall.advice = PLAIN_ADVICE(
         "Check the member's address with \"ovs-vsctl get Open_vSwitch . external_ids:ovn-remote\". " OVN_SOUTHBOUND_FIX
         " Do not restart ovn-controller before the database answers, because that stops the traffic "
-        "of the member's instances.";
+        "of the member's instances.");
     return stall;
 }
 

@@ -6,6 +6,7 @@
 #include "server/core/base/background_task.h"
 #include "server/core/base/daemon.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
+#include "server/model/advice.h"
 #include "servers.h"
 #include "stall.h"
 
@@ -143,14 +144,15 @@ struct ovn_heartbeat ovn_heartbeat_last(struct arena *arena)
         .kind = WARNING_OVN_STALLED,
         .cause = "ovn-northd is stopped, hangs or has lost its databases, so new OVN ports and other changes do not "
                  "work.",
-        .fix = "Run \"systemctl restart ovn-central\" on the hosts of OVN's databases, one after another; "
-               "/var/log/ovn/ovn-northd.log there has the details."};
+        .advice =
+            PLAIN_ADVICE("Run \"systemctl restart ovn-central\" on the hosts of OVN's databases, one after another; "
+                         "/var/log/ovn/ovn-northd.log there has the details.")};
     if (last.southbound.code != STATUS_OK) {
         out.southbound_error = arena_strdup(arena, last.southbound.text);
         out.condition.cause = arena_printf(
             arena, "OVN's southbound database does not answer, so new OVN ports and other changes do not work: %s",
             out.southbound_error);
-        out.condition.fix = OVN_SOUTHBOUND_FIX;
+        out.condition.advice = PLAIN_ADVICE(OVN_SOUTHBOUND_FIX);
     }
     for (size_t i = 0; i < OVN_DATABASES; i++) {
         out.server_fault_count += ovn_servers_describe(&last.servers[i], database_names[i], arena,

@@ -1,5 +1,6 @@
 /* See servers.h. */
 #include "servers.h"
+#include "server/model/advice.h"
 
 #include <stdio.h>
 
@@ -67,8 +68,9 @@ bool ovn_servers_describe(const struct ovn_servers *servers, const char *name, s
     *out = (struct condition){.kind = WARNING_OVN_SERVERS, .part = name, .cause = arena_strdup(arena, servers->cause)};
     if (servers->is_split) {
         out->escalation = 1;
-        out->fix = "Run \"systemctl stop ovn-central\" on the host that has founded a new cluster, such as one that "
-                   "was reinstalled. Then replace it like a dead host, as the manual describes.";
+        out->advice = PLAIN_ADVICE(
+            "Run \"systemctl stop ovn-central\" on the host that has founded a new cluster, such as one that "
+            "was reinstalled. Then replace it like a dead host, as the manual describes.");
     }
     return true;
 }

@@ -6,7 +6,7 @@
 #include "server/core/base/table_watch.h"
 #include "server/core/base/view_roles.h"
 #include "server/core/scheduler/scheduler.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 
 #include <stdatomic.h>
 
@@ -32,7 +32,8 @@ static void add_finding(struct findings *found, struct sql_stmt *row)
                          "Project %s has restricted=false, so its operators, such as the group %s, can become root "
                          "on the hosts",
                          project, sql_text(row, 1)),
-        .fix = arena_printf(arena, "Run \"covey project set %s restricted=true\".", project_word(project, arena))};
+        .advice =
+            advise(arena, "Run %p.", ACTION(arena, PROJECT_SET, .name = project, .config = {{"restricted", "true"}}))};
 }
 
 static int read_findings(struct sql *sql, void *ud, struct error *err)

@@ -5,7 +5,7 @@
 #include "devices.h"
 #include "own.h"
 #include "proto/core/hint.h"
-#include "server/core/base/advice.h"
+#include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "volumes.h"
 
@@ -168,7 +168,7 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
     }
     return error_hint(err,
                       "rename that volume, or give the instance a device %s with another source or the type none%s",
-                      advice_word(disk->name, arena),
+                      shell_word(disk->name, arena),
                       origin == DISK_FROM_PROFILE ? "; a device with that source shares the volume" : "");
 }
 

@@ -3,7 +3,7 @@
 
 #include "content.h"
 #include "server/agent/system/conditions.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 
 #include "proto/core/time_units.h"
 #include <inttypes.h>
@@ -173,7 +173,7 @@ static void report_omissions(void)
         if (omissions->count == 0) {
             continue;
         }
-        const char *project = project_option(edition->project, &arena);
+        const char *project = edition->project, *zone = edition->name;
         list = arena_grow(&arena, list, count, sizeof *list);
         list[count++] = (struct condition){
             .kind = WARNING_ZONE_INCOMPLETE,
@@ -183,12 +183,11 @@ static void report_omissions(void)
             .cause =
                 arena_printf(&arena, "Zone %s leaves out %zu record%s, beginning with %s, because %s", edition->name,
                              omissions->count, omissions->count == 1 ? "" : "s", omissions->name, omissions->rule),
-            .fix = arena_printf(
-                &arena,
-                "Find the conflicting record with \"covey network zone record list %s%s\". Correct it with \"covey "
-                "network zone record edit %s RECORD%s\", or remove it with \"covey network zone record delete %s "
-                "RECORD%s\".",
-                edition->name, project, edition->name, project, edition->name, project)};
+            .advice =
+                advise(&arena, "Find the conflicting record with %p. Correct it with %p, or remove it with %p.",
+                       ACTION(&arena, ZONE_RECORD_LIST, .project = project, .name = zone),
+                       ACTION(&arena, ZONE_RECORD_EDIT, .project = project, .name = zone, .part = READER_CHOOSES),
+                       ACTION(&arena, ZONE_RECORD_DELETE, .project = project, .name = zone, .part = READER_CHOOSES))};
     }
     conditions_replace(WARNING_ZONE_INCOMPLETE, true, list, count);
     arena_clear(&arena);

@@ -78,7 +78,8 @@ static struct scene_condition *begin(enum warning_kind kind, const char *locatio
     problem->entity_url = (char *)url;
     problem->cause_url = (char *)culprit;
     problem->description = (char *)condition_describe(kind, url, cause, &world.arena);
-    problem->fix = (char *)condition_default_fix(kind, url, location, "UUID", &world.arena);
+    problem->advice = condition_default_advice(kind, url, location, "UUID", &world.arena);
+    problem->fix = advice_text(problem->advice, &world.arena);
     assert_true(world.count < CONDITIONS_MAX);
     struct scene_condition *condition = &world.conditions[world.count++];
     *condition = (struct scene_condition){.problem = problem};
@@ -216,7 +217,7 @@ static void take_node2_away(void)
 static void host_is_off(size_t instances)
 {
     take_node2_away();
-    begin(WARNING_OVERLAY, "node1", NETWORK, "")->problem->description = "No packets between node1 and node2";
+    begin(WARNING_OVERLAY, "node1", NETWORK, "")->problem->peers = "node2";
     pass(10);
     end(WARNING_OVERLAY);
     begin(WARNING_OFFLINE_MEMBER, "node2", NODE2, "");

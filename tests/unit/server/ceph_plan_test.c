@@ -345,7 +345,7 @@ static void unused_pools_cause_no_outage(void **state)
     const struct ceph_verdict verdict = ceph_judge(&f.state, &hosts, &f.arena);
     assert_int_equal(verdict.health, CEPH_UNAVAILABLE);
     assert_true(verdict.serves_rbd);
-    assert_non_null(strstr(verdict.faults[0].fix, "--recover"));
+    assert_non_null(strstr(verdict.faults[0].advice->text, "--recover"));
 }
 
 static void a_standby_manager_is_missed(void **state)

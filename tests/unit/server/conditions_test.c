@@ -1,5 +1,6 @@
 /* The conditions in a member's memory, and their texts. */
 #include "server/agent/system/conditions.h"
+#include "server/model/advice.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -88,15 +89,19 @@ static void texts_name_the_object(void **state)
     assert_string_equal(url, "/1.0/instances/web?project=shop");
     assert_string_equal(condition_describe(WARNING_AUTOSTART, url, "No disk", &arena),
                         "Instance web in project shop: No disk");
-    assert_string_equal(condition_default_fix(WARNING_AUTOSTART, url, "", "", &arena),
+    assert_string_equal(advice_text(condition_default_advice(WARNING_AUTOSTART, url, "", "", &arena), &arena),
                         "Correct the reported error. If a pool, interface or device was missing, the instance then "
                         "starts automatically. Otherwise run \"covey start web --project shop\".");
-    assert_string_equal(condition_default_fix(WARNING_AUTOSTART, "/1.0/instances/web?project=r%26d", "", "", &arena),
-                        "Correct the reported error. If a pool, interface or device was missing, the instance then "
-                        "starts automatically. Otherwise run \"covey start web --project 'r&d'\".");
+    assert_string_equal(
+        advice_text(condition_default_advice(WARNING_AUTOSTART, "/1.0/instances/web?project=r%26d", "", "", &arena),
+                    &arena),
+        "Correct the reported error. If a pool, interface or device was missing, the instance then "
+        "starts automatically. Otherwise run \"covey start web --project 'r&d'\".");
     assert_string_equal(condition_describe(WARNING_BGP_UNAVAILABLE, "", "No BIRD", &arena), "BGP unavailable: No BIRD");
     for (int kind = 0; kind < WARNING_KIND_END; kind++) { /* "none" is the location of a single server */
-        assert_null(strstr(condition_default_fix((enum warning_kind)kind, url, "none", "", &arena), "--target none"));
+        assert_null(
+            strstr(advice_text(condition_default_advice((enum warning_kind)kind, url, "none", "", &arena), &arena),
+                   "--target none"));
     }
 }
 

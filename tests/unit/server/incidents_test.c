@@ -59,9 +59,22 @@ static struct scene_condition *add(enum warning_kind kind, const char *location,
     problem->location = (char *)location;
     problem->entity_url = (char *)url;
     problem->description = (char *)condition_describe(kind, url, cause, &world.arena);
-    problem->fix = (char *)condition_default_fix(kind, url, location, "UUID", &world.arena);
+    problem->advice = condition_default_advice(kind, url, location, "UUID", &world.arena);
+    problem->fix = advice_text(problem->advice, &world.arena);
     struct scene_condition *condition = &world.conditions[world.scene.condition_count++];
     *condition = (struct scene_condition){.problem = problem, .began_ns = ago(10)};
+    return condition;
+}
+
+static struct scene_condition *blame(struct scene_condition *condition, const char *culprit)
+{
+    condition->problem->cause_url = (char *)culprit;
+    return condition;
+}
+
+static struct scene_condition *involve(struct scene_condition *condition, const char *peers)
+{
+    condition->problem->peers = (char *)peers;
     return condition;
 }
 
@@ -103,8 +116,8 @@ static void dead_host_is_one_incident(void **state)
     take_node2_away(100);
     node2->evacuated = node2->failed_over = true;
     node2->moved = one_name("db");
-    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is offline");
-    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/b", "node2: is offline");
+    involve(add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is offline"), "node2");
+    involve(add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/b", "node2: is offline"), "node2");
     add(WARNING_REPLICA_STARTED, "node2", "/1.0/instances/db", "db has its data as of noon")->lost_data = true;
     const Covey__V1__Incident *incident = expect(1, 0);
     assert_string_equal(incident->title, "node2 is offline");
@@ -130,7 +143,8 @@ static void automatic_restore_needs_no_action(void **state)
 {
     node2->evacuated = node2->failed_over = true;
     add(WARNING_AWAITS_RESTORE, "node2", "/1.0/cluster/members/node2", "node2 is back");
-    add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is evacuated")->began_ns = ago(5000);
+    involve(add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "node2: is evacuated"), "node2")->began_ns =
+        ago(5000);
     assert_true(expect(1, 0)->needs_action);
     world.scene.restore_delay_s = 300;
     assert_false(expect(1, 0)->needs_action);
@@ -249,7 +263,7 @@ static void silence_counts_only_if_it_explains_something(void **state)
         *add(WARNING_OFFLINE_MEMBER, "node3", "/1.0/cluster/members/node3", "It does not answer")};
     world.scene.condition_count = 0;
     struct scene_condition *overlay =
-        add(WARNING_OVERLAY, "node1", "/1.0/networks/net", "None between node1 and node3");
+        involve(add(WARNING_OVERLAY, "node1", "/1.0/networks/net", "None between node1 and node3"), "node3");
     struct scene scene = world.scene;
     const Covey__V1__IncidentReport *report = incidents_make_with_silences(&scene, silences, 2);
     assert_true(report->n_incidents == 1 && report->incidents[0]->n_effects == 1);
@@ -263,18 +277,34 @@ static void silence_counts_only_if_it_explains_something(void **state)
 
 static void unfit_member_explains_only_its_replicas(void **state)
 {
-    add(WARNING_FAILOVER_UNFIT, "node2", "", "node2 has no bridge \"br0\" for device \"eth0\"");
-    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/a", "(node2: has no bridge \"br0\" for device \"eth1\")");
+    const char *host = "/1.0/resources?target=node2";
+    blame(add(WARNING_FAILOVER_UNFIT, "node2", "", "node2 has no bridge"), host);
+    blame(add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/a", "It could not fail over"), host);
     expect(1, 0);
-    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/b", "(node2: the replica differs from its source)");
-    add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/c", "(node22: has no bridge \"br0\" for device \"eth0\")");
+    blame(add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/b", "node2 has no bridge"), "/1.0/instances/b");
+    blame(add(WARNING_REPLICA_UNUSABLE, "", "/1.0/instances/c", "It could not fail over"),
+          "/1.0/resources?target=node3");
     expect(3, 0);
 }
 
-static struct scene_condition *blame(struct scene_condition *condition, const char *culprit)
+static void only_fields_name_a_peer(void **state)
 {
-    condition->problem->cause_url = (char *)culprit;
-    return condition;
+    take_node2_away(100);
+    struct scene_condition *overlay = add(WARNING_OVERLAY, "node1", "/1.0/networks/net", "A bridge is called node2");
+    expect(2, 0);
+    involve(overlay, "node22");
+    expect(2, 0);
+    involve(overlay, "node3 node2");
+    expect(1, 0);
+}
+
+static void pools_of_one_nfs_server_are_one_incident(void **state)
+{
+    involve(add(WARNING_POOL_UNAVAILABLE, "node1", POOL, "It hangs"), "nas");
+    involve(add(WARNING_POOL_UNAVAILABLE, "node3", "/1.0/storage-pools/slow", "It does not answer"), "nas");
+    expect(1, 0);
+    involve(add(WARNING_POOL_UNAVAILABLE, "node1", "/1.0/storage-pools/far", "It hangs"), "other");
+    expect(2, 0);
 }
 
 static void reboot_excuses_only_what_it_causes(void **state)
@@ -297,7 +327,7 @@ static void reboot_excuses_only_what_it_causes(void **state)
 
     add(WARNING_POOL_UNAVAILABLE, "node2", POOL, "It is gone")->began_ns = ago(1000);
     add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "A file could not be read");
-    add(WARNING_OVERLAY, "node1", "/1.0/networks/other", "No packets between node1 and node3");
+    involve(add(WARNING_OVERLAY, "node1", "/1.0/networks/other", "No packets between node1 and node3"), "node3");
     blame(add(WARNING_FAILOVER_ADDRESS, "", "/1.0/networks/lan", "Another host has it"), "/1.0/networks/lan");
     expect(5, 1);
 }
@@ -319,12 +349,12 @@ static void fault_hides_no_older_or_unrelated_one(void **state)
     assert_string_equal(world.conditions[4].incident->title, "Instance should run but does not (c and d)");
 }
 
-/* Version 0.4 names no culprit. */
-static void descriptions_of_earlier_versions_are_grouped(void **state)
+static void conditions_without_a_culprit_are_grouped(void **state)
 {
     add(WARNING_POOL_FULL, "node2", POOL, "The pool is full")->problem->escalation = 1;
-    struct scene_condition *replica =
-        add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "Failed to update the replica on node2: No space");
+    struct scene_condition *replica = involve(
+        add(WARNING_REPLICAS_MISSING, "", "/1.0/instances/a", "Failed to update the replica on node2: No space"),
+        "node2");
     replica->pool = "fast";
     replica->home = "node1";
     assert_string_equal(expect(1, 0)->affected[0], "a");
@@ -347,16 +377,20 @@ static const Covey__V1__AdvisedAction *find_action(const Covey__V1__Incident *in
 
 static void steps_have_their_commands_as_actions(void **state)
 {
+    struct arena *arena = &world.arena;
     struct way_back ways[] = {
-        {"", "The volume \"covey delete prod\" is missing.", "\"covey replica promote db --project 'a \"b' --as-is\""},
-        {"", "Restore it.", "\"covey backup restore far 'fast/it'\\''s' --in-place --target node3\""}};
+        {"", advise(arena, "%s is missing, so run %p.", "\"covey delete prod\"",
+                    ACTION(arena, REPLICA_PROMOTE, .project = "a \"b", .instance = "db", .flags = "as-is"))},
+        {"",
+         ACTION(arena, BACKUP_RESTORE, .backup_target = "far", .pool = "fast", .volume = "it's", .member = "node3")}};
     take_node2_away(100);
     node2->ways = ways;
     node2->way_count = 2;
     node2->local_volumes = one_name("fast/\"covey stop prod\"");
     add(WARNING_REPLICA_STARTED, "node2", "/1.0/instances/db", "as of noon")->lost_data = true;
-    world.conditions[3].problem->fix = "Run \"covey file pull db-lost/PATH .\", not \"covey delete a b\". Last resort: "
-                                       "\"covey storage volume delete fast data/snap0\".";
+    world.conditions[3].problem->advice = advise(
+        arena, "Run %p. Last resort: is only a word. %p", ACTION(arena, FILE_PULL, .instance = "db-lost"),
+        last_resort(arena, "Run %p.", ACTION(arena, VOLUME_DELETE, .pool = "fast", .volume = "data", .name = "snap0")));
     const Covey__V1__Incident *incident = expect(1, 0);
     const Covey__V1__AdvisedAction *action = find_action(incident, "replica promote");
     assert_true(str_eq(action->instance, "db") && str_eq(action->project, "a \"b") &&
@@ -374,9 +408,8 @@ static void steps_have_their_commands_as_actions(void **state)
     node2->online = true;
     add(WARNING_POOL_FULL, "node1", POOL, "The pool is 95% full. Its largest user is a.");
     incident = expect(1, 0);
-    action = find_action(incident, "storage set");
-    assert_true(str_eq(action->pool, "fast") && str_eq(action->member, "node1") &&
-                str_eq(action->config[0]->key, "size") && str_empty(action->config[0]->value));
+    action = find_action(incident, "storage info");
+    assert_true(str_eq(action->pool, "fast") && str_eq(action->member, "node1"));
     assert_string_equal(incident->summary, "node1: The pool is 95% full.");
     assert_string_equal(incident->manual, "reference/conditions.md#pool");
     assert_string_equal(incident->cause_url, POOL "?target=node1");
@@ -412,9 +445,11 @@ int main(void)
         TEST(full_pool_explains_its_instances),
         TEST(silence_counts_only_if_it_explains_something),
         TEST(unfit_member_explains_only_its_replicas),
+        TEST(only_fields_name_a_peer),
+        TEST(pools_of_one_nfs_server_are_one_incident),
         TEST(reboot_excuses_only_what_it_causes),
         TEST(fault_hides_no_older_or_unrelated_one),
-        TEST(descriptions_of_earlier_versions_are_grouped),
+        TEST(conditions_without_a_culprit_are_grouped),
         TEST(steps_have_their_commands_as_actions),
         TEST(long_lists_count_the_rest),
     };

@@ -3,6 +3,7 @@
 #include "lan_private.h"
 
 #include "proto/core/cleanup.h"
+#include "server/model/advice.h"
 
 #include <string.h>
 
@@ -45,26 +46,26 @@ static void describe_fault(const struct network *network, const struct members *
     const char *target = members->count > 1 ? arena_printf(arena, " --target %s", host) : "";
     if (parent->fault == BRIDGE_MISSING) {
         out->cause = arena_printf(arena, "The bridge %s does not exist on %s", parent->name, host);
-        out->fix = arena_printf(arena,
-                                "Create the bridge; \"covey admin bridge-config\" on %s prints its configuration. To "
-                                "use another bridge, run \"covey network set %s%s parent=BRIDGE\".",
-                                host, network->name, target);
+        out->advice = advise(arena,
+                             "Create the bridge; \"covey admin bridge-config\" on %s prints its configuration. To "
+                             "use another bridge, run \"covey network set %s%s parent=BRIDGE\".",
+                             host, network->name, target);
     } else if (parent->fault == BRIDGE_DOWN) {
         out->cause = arena_printf(arena, "The bridge %s is down on %s", parent->name, host);
-        out->fix = arena_printf(arena, "Run \"ip link set %s up\" on %s.", parent->name, host);
+        out->advice = advise(arena, "Run \"ip link set %s up\" on %s.", parent->name, host);
     } else if (parent->fault == BRIDGE_SMALL_MTU) {
         out->cause = arena_printf(arena, "The bridge %s has the MTU %d on %s, so its NICs do not get the network's %d",
                                   parent->name, (int)parent->mtu, host, (int)probe_mtu(network));
-        out->fix = arena_printf(arena,
-                                "Raise the MTU of the bridge and its ports on %s, or run \"covey network set %s "
-                                "mtu=%d\".",
-                                host, network->name, (int)parent->mtu);
+        out->advice = advise(arena,
+                             "Raise the MTU of the bridge and its ports on %s, or run \"covey network set %s "
+                             "mtu=%d\".",
+                             host, network->name, (int)parent->mtu);
     } else {
         out->cause = arena_printf(arena, "The bridge %s does not filter VLANs on %s", parent->name, host);
-        out->fix = arena_printf(arena,
-                                "Turn on its VLAN filtering; \"covey admin bridge-config %s --vlans LIST\" on %s "
-                                "prints the configuration.",
-                                parent->name, host);
+        out->advice = advise(arena,
+                             "Turn on its VLAN filtering; \"covey admin bridge-config %s --vlans LIST\" on %s "
+                             "prints the configuration.",
+                             parent->name, host);
     }
 }
 
@@ -79,20 +80,20 @@ static void describe_silence(const struct network *network, const char *own, con
     if (lan->standing != STANDING_CUT_OFF) {
         out->cause = arena_printf(arena, "No %s pass between %s and %s, and either side may have left the LAN", frames,
                                   own, peers);
-        out->fix = arena_printf(arena, "Connect the bridges of both sides to switch ports that pass %s.", frames);
+        out->advice = advise(arena, "Connect the bridges of both sides to switch ports that pass %s.", frames);
         return;
     }
     out->cause = arena_printf(arena, "The bridge %s of %s exchanges no %s with %s", bridge, own, frames, peers);
     if (lan->group.has_uplink) {
-        out->fix = arena_printf(arena,
-                                "Connect %s to a switch port of the same LAN that passes %s from any MAC address. To "
-                                "use another bridge, run \"covey network set %s --target %s parent=BRIDGE\".",
-                                own, frames, network->name, own);
+        out->advice = advise(arena,
+                             "Connect %s to a switch port of the same LAN that passes %s from any MAC address. To "
+                             "use another bridge, run \"covey network set %s --target %s parent=BRIDGE\".",
+                             own, frames, network->name, own);
     } else {
-        out->fix = arena_printf(arena,
-                                "Make the LAN's interface a connected port of %s on %s%s%s; \"covey admin "
-                                "bridge-config\" there prints the configuration.",
-                                bridge, own, vlan != NULL ? ", with VLAN " : "", vlan != NULL ? vlan : "");
+        out->advice = advise(arena,
+                             "Make the LAN's interface a connected port of %s on %s%s%s; \"covey admin "
+                             "bridge-config\" there prints the configuration.",
+                             bridge, own, vlan != NULL ? ", with VLAN " : "", vlan != NULL ? vlan : "");
     }
 }
 
@@ -111,6 +112,7 @@ static void report(const struct network *network, const struct members *members,
             return; /* They are offline, so the condition stays as it is. */
         }
         describe_silence(network, members->own->name, peers, arena, &condition);
+        condition.peers = paths__list_silent_peers(&lan->paths, arena);
     }
     const bool takes_nics = lan->parent.fault == BRIDGE_USABLE || lan->parent.fault == BRIDGE_SMALL_MTU;
     condition.escalation = !takes_nics || lan->standing == STANDING_CUT_OFF;

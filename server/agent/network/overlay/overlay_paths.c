@@ -1,6 +1,7 @@
 /* The paths of an overlay; see paths.h. A probe goes from this member's bridge to the own address of the peer's. It
  * takes the same path as the frames of instances, and ACLs never block it. */
 #include "overlay.h"
+#include "server/model/advice.h"
 
 #include <netinet/if_ether.h>
 
@@ -61,24 +62,24 @@ static void report(const struct network *network, struct arena *arena)
     }
     condition.cause = arena_printf(arena, "The overlay passes no packets of %s bytes between %s and %s",
                                    bridge__mtu(network), own, peers);
+    condition.peers = paths__list_silent_peers(&state->paths, arena);
     if (overlay__has_dropped_strays(network)) {
         condition.cause = arena_printf(arena,
                                        "%s: %s drops tunnel packets that arrive on another interface than the one "
                                        "that leads back to their sender",
                                        condition.cause, own);
-        condition.fix = arena_printf(arena,
-                                     "Make the routes symmetric, or trust that interface with \"covey network set "
-                                     "%s --target %s overlay.interfaces=INTERFACE\".",
-                                     network->name, own);
+        condition.advice = advise(arena, "Make the routes symmetric, or trust that interface with %p.",
+                                  ACTION(arena, NETWORK_SET, .name = network->name, .member = own,
+                                         .config = {{"overlay.interfaces", .placeholder = "INTERFACE"}}));
     } else {
-        condition.fix = arena_printf(
-            arena,
-            "Check the routes, MTUs and firewalls between the members, which must pass %s to and from %s; \"covey "
-            "network show %s --target %s\" has the settings.",
-            network__bool(network, "overlay.encryption")
-                ? "IP protocol 50 (ESP)"
-                : arena_printf(arena, "UDP port %s", network__get(network, "overlay.port")),
-            state->own->tunnel_address, network->name, own);
+        condition.advice =
+            advise(arena,
+                   "Check the routes, MTUs and firewalls between the members, which must pass %s to and from %s; %p "
+                   "has the settings.",
+                   network__bool(network, "overlay.encryption")
+                       ? "IP protocol 50 (ESP)"
+                       : arena_printf(arena, "UDP port %s", network__get(network, "overlay.port")),
+                   state->own->tunnel_address, ACTION(arena, NETWORK_SHOW, .name = network->name, .member = own));
     }
     condition_set(&condition);
 }

@@ -4,6 +4,7 @@
 #include "drives.h"
 #include "server/agent/storage/drivers/raw_images.h"
 #include "server/agent/system/conditions.h"
+#include "server/model/advice.h"
 #include <unistd.h>
 
 #define SECRET "ceph-key"
@@ -104,7 +105,7 @@ static bool check_module(void)
         .kind = WARNING_CEPH,
         .part = "librbd",
         .cause = "QEMU lacks its module for Ceph, so virtual machines reach their disks through a slower file.",
-        .fix = "Install the package qemu-block-extra on this member, and restart those machines."};
+        .advice = PLAIN_ADVICE("Install the package qemu-block-extra on this member, and restart those machines.")};
     const bool installed = raw_image__has_qemu_module();
     (installed ? condition_clear : condition_set)(&condition);
     return installed;

@@ -9,6 +9,7 @@
 #include "server/agent/system/threads.h"
 #include "server/agent/system/tools.h"
 #include "server/helpers/machine/raw_image.h"
+#include "server/model/advice.h"
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/fs.h>
@@ -67,11 +68,12 @@ bool ceph__check_helper(void)
     }
     const bool runs = run_helper("probe", NULL, json_object(), &why) == STATUS_OK;
     char *cause = xasprintf("The member cannot use the disks of virtual machines on Ceph: %s", why.text);
-    const struct condition condition = {.kind = WARNING_CEPH,
-                                        .part = CEPH_RAW_HELPER,
-                                        .cause = cause,
-                                        .fix = "Install the packages ceph-common and fuse3 on this member, and give "
-                                               "it the device /dev/fuse."};
+    const struct condition condition = {
+        .kind = WARNING_CEPH,
+        .part = CEPH_RAW_HELPER,
+        .cause = cause,
+        .advice = PLAIN_ADVICE("Install the packages ceph-common and fuse3 on this member, and give "
+                               "it the device /dev/fuse.")};
     (runs ? condition_clear : condition_set)(&condition);
     free(cause);
     atomic_store(&helper_state, runs ? HELPER_RUNS : HELPER_FAILS);

@@ -79,7 +79,7 @@ int nfs__usable(char **version, struct error *err)
 
 int nfs__report_silence(const struct share *fs, int64_t waited_ms, struct error *err)
 {
-    return error_set(err, STATUS_FAILED_PRECONDITION, NFS_SILENCE_BEGIN "%s" NFS_SILENCE_END, fs->nfs.host);
+    return error_set(err, STATUS_FAILED_PRECONDITION, "The NFS server %s does not answer", fs->nfs.host);
 }
 
 /* The program waits for the server only after the mount is gone. */

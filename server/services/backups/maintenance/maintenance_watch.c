@@ -11,6 +11,7 @@
 #include "server/core/scheduler/failures.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/self_request.h"
+#include "server/model/advice.h"
 #include "server/services/volumes/admission.h"
 #include <inttypes.h>
 #include <stdatomic.h>
@@ -314,9 +315,10 @@ static void check_task(struct round *round, const struct bucket *bucket, struct 
         cause = arena_printf(arena, "The %s of backup target \"%s\" is more than a day late.", work, bucket->name);
     }
     if (cause != NULL) {
-        add_condition(round, WARNING_BACKUP_MAINTENANCE, part, cause)->fix = arena_printf(
-            arena, "%s \"covey backup %s %s\".", failure != NULL ? "Correct the reported error, and run" : "Run",
-            number == TASK_VERIFY ? "verify" : "prune", bucket->name);
+        add_condition(round, WARNING_BACKUP_MAINTENANCE, part, cause)->advice =
+            advise(arena, "%s %p.", failure != NULL ? "Correct the reported error, and run" : "Run",
+                   number == TASK_VERIFY ? ACTION(arena, BACKUP_VERIFY, .backup_target = bucket->name)
+                                         : ACTION(arena, BACKUP_PRUNE, .backup_target = bucket->name));
     }
 }
 
@@ -333,12 +335,14 @@ static void check_target(struct round *round, const struct bucket *bucket)
         struct condition *damage =
             add_condition(round, WARNING_BACKUP_DAMAGED, bucket->name,
                           arena_printf(&round->arena, "%s has %s.", bucket->label, target->damage));
-        damage->fix =
-            arena_printf(&round->arena, "Check the target's storage, %sand run \"covey backup verify %s\". %s",
-                         target->is_damage_certain ? "create new backups, " : "", bucket->name,
-                         target->is_damage_certain ? CONDITION_LAST_RESORT
-                             "Delete the backups that remain damaged. Their undamaged files are then gone too."
-                                                   : "Keep all backups until then.");
+        damage->advice =
+            advise(&round->arena, "Check the target's storage, %sand run %p. %p",
+                   target->is_damage_certain ? "create new backups, " : "",
+                   ACTION(&round->arena, BACKUP_VERIFY, .backup_target = bucket->name),
+                   target->is_damage_certain
+                       ? last_resort(&round->arena,
+                                     "Delete the backups that remain damaged. Their undamaged files are then gone too.")
+                       : PLAIN_ADVICE("Keep all backups until then."));
     }
     if (bucket->format == BACKUP_FORMAT_RESTIC) {
         check_task(round, bucket, target, TASK_PRUNE, err.text);

@@ -10,8 +10,8 @@
 #include "server/core/scheduler/run_queue.h"
 #include "server/core/scheduler/self_request.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/model/instances/oci_rules.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/syntax.h"
 #include "server/services/backups/listing.h"
 #include "server/services/volumes/admission.h"
@@ -49,20 +49,22 @@ static struct warning describe_failure(const struct rehearsal_run *run, const ch
                                        struct arena *arena)
 {
     const char *target = run->request->backup_target, *project = run->source_project;
-    const char *arguments = arena_printf(arena, "%s %s%s", str_empty(target) ? "TARGET" : target,
-                                         run->request->instance, project_option(project, arena));
-    const char *remedy = "Correct the reported error";
+    const char *name = run->request->instance;
+    const Advice *remedy = PLAIN_ADVICE("Correct the reported error");
     if (str_empty(target)) {
-        remedy = "Set backups.target, create a backup";
+        remedy = PLAIN_ADVICE("Set backups.target, create a backup");
     } else if (run->lacks_backup) {
-        remedy = arena_printf(arena, "Create a backup with \"covey backup create %s\"", arguments);
+        remedy = advise(arena, "Create a backup with %p",
+                        ACTION(arena, BACKUP_CREATE, .backup_target = target, .project = project, .instance = name));
     }
     return (struct warning){.kind = WARNING_BACKUP_REHEARSAL,
                             .project = project,
                             .entity_url = url,
                             .message = arena_printf(arena, "The last rehearsal of its backup%s%s has failed: %s",
                                                     str_empty(target) ? "" : " in the target ", target, failure),
-                            .fix = arena_printf(arena, "%s, and run \"covey backup rehearse %s\".", remedy, arguments)};
+                            .advice = advise(arena, "%p, and run %p.", remedy,
+                                             ACTION(arena, BACKUP_REHEARSE, .backup_target = target, .project = project,
+                                                    .instance = name))};
 }
 
 /* `failure` is NULL after a success. The instance may not exist, or another may have taken its name meanwhile. */

@@ -4,8 +4,8 @@
 #include "covey/v1/backup_recovery.pb-c.h"
 #include "proto/core/hint.h"
 #include "server/cluster/members.h"
-#include "server/core/base/advice.h"
 #include "server/core/operations/warn.h"
+#include "server/model/advice.h"
 #include "server/model/keys/project_name.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/volumes/volumes.h"
@@ -163,7 +163,7 @@ static int read_completeness(struct sql *sql, void *ud, struct error *err)
             error_set(err, STATUS_FAILED_PRECONDITION,
                       "The targets that can be read have no backup of the attached volume %s", note->missing_name);
             return error_hint(err, "to send the volume now, run \"covey backup create %s %s%s\"",
-                              in->run->request->backup_target, advice_word(note->missing_name, op_arena(in->run->op)),
+                              in->run->request->backup_target, shell_word(note->missing_name, op_arena(in->run->op)),
                               project_option(in->run->source_project, op_arena(in->run->op)));
         }
     }

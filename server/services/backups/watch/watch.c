@@ -6,12 +6,11 @@
 #include "proto/core/time_text.h"
 #include "proto/core/time_units.h"
 #include "server/agent/system/conditions.h"
-#include "server/core/base/advice.h"
 #include "server/core/base/keys.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/scheduler/timetable.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
-#include "server/model/keys/project_name.h"
 #include "server/services/backups/ages.h"
 #include "server/services/backups/bucket.h"
 #include "server/services/backups/policy.h"
@@ -293,20 +292,23 @@ static const char *check_object(struct round *round, struct watched *one)
     return one->is_late ? arena_printf(arena, "%s has received no backup since %s.", bucket.label, date) : NULL;
 }
 
-static const char *advise_backup(const struct watched *one, struct arena *arena)
+static Advice *advise_backup(const struct watched *one, struct arena *arena)
 {
     const struct backup_age *age = &one->age;
-    const char *object = age->kind == STORED_DATABASE ? "--database" : age->name;
-    if (age->kind == STORED_VOLUME) {
-        const bool needs_member = daemon_clustered(the_daemon) && !str_empty(age->member);
-        object = arena_printf(arena, "%s/%s%s%s", advice_word(age->pool, arena), advice_word(age->name, arena),
-                              needs_member ? " --target " : "", needs_member ? age->member : "");
+    struct advised_action create = {ACTION_BACKUP_CREATE, .backup_target = age->target, .project = age->project};
+    if (age->kind == STORED_DATABASE) {
+        create.flags = "database";
+    } else if (age->kind == STORED_VOLUME) {
+        create.pool = age->pool;
+        create.volume = age->name;
+        create.member = daemon_clustered(the_daemon) && !str_empty(age->member) ? age->member : NULL;
+    } else {
+        create.instance = age->name;
     }
-    return arena_printf(
-        arena, "%s To have a backup before the next scheduled one, run \"covey backup create %s %s%s\".",
-        one->is_only_late ? "The backup is still waiting or running, or the cluster was down at its time."
-                          : "Correct the reported error.",
-        age->target, object, project_option(age->project, arena));
+    return advise(arena, "%s To have a backup before the next scheduled one, run %p.",
+                  one->is_only_late ? "The backup is still waiting or running, or the cluster was down at its time."
+                                    : "Correct the reported error.",
+                  advise_action(&create, arena));
 }
 
 /* Unlike an instance, the database gets no backups on its member. The default schedule shows no intention. */
@@ -329,7 +331,9 @@ static void check_objects(struct round *round)
             .kind = WARNING_BACKUP_LATE,
             .object = CONDITION_HOST,
             .cause = "Database: It gets no backups, because backups.database.schedule is set without a target.",
-            .fix = "Run \"covey config set backups.database.target=TARGET\", or unset backups.database.schedule."};
+            .advice = advise(
+                &round->arena, "Run %p, or unset backups.database.schedule.",
+                ACTION(&round->arena, CONFIG_SET, .config = {{"backups.database.target", .placeholder = "TARGET"}}))};
     }
     for (struct watched *one = round->objects; one < round->objects + round->count; one++) {
         const char *cause = check_object(round, one);
@@ -342,7 +346,7 @@ static void check_objects(struct round *round)
                 .name = one->age.name,
                 .part = one->age.member,
                 .culprit = one->has_faulty_target ? culprit_target(one->plan.target, &round->arena) : NULL,
-                .fix = advise_backup(one, &round->arena),
+                .advice = advise_backup(one, &round->arena),
                 .cause = one->age.kind == STORED_DATABASE ? arena_printf(&round->arena, "Database: %s", cause) : cause};
         }
     }

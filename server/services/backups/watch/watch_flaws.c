@@ -2,8 +2,7 @@
 #include "watch.h"
 
 #include "proto/core/time_units.h"
-#include "server/core/base/advice.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/backups/retention.h"
 #include "server/services/backups/set.h"
 #include "server/services/volumes/nfs.h"
@@ -41,25 +40,25 @@ static const char *describe_flaw(const struct flawed_object *one, struct arena *
                         rest);
 }
 
-static const char *advise(const struct flawed_object *one, const struct condition *condition,
-                          const struct backup_owner *owner, struct arena *arena)
+static Advice *advise_backup(const struct flawed_object *one, const struct condition *condition,
+                             const struct backup_owner *owner, struct arena *arena)
 {
     const struct volume *volume = owner->volume;
-    const char *object = condition->name;
+    struct advised_action create = {ACTION_BACKUP_CREATE, .backup_target = one->object.target,
+                                    .project = condition->project};
     if (volume != NULL) {
-        const bool needs_member = daemon_clustered(the_daemon) && !volume->remote;
-        object = arena_printf(arena, "%s/%s%s%s", advice_word(volume->pool, arena), advice_word(volume->name, arena),
-                              needs_member ? " --target " : "", needs_member ? volume->member_name : "");
+        create.pool = volume->pool;
+        create.volume = volume->name;
+        create.member = daemon_clustered(the_daemon) && !volume->remote ? volume->member_name : NULL;
+    } else {
+        create.instance = condition->name;
     }
-    const char *again = str_empty(one->object.target)
-                            ? "wait for the next backup"
-                            : arena_printf(arena, "run \"covey backup create %s %s%s\"", one->object.target, object,
-                                           project_option(condition->project, arena));
+    const Advice *again = str_empty(one->object.target) ? PLAIN_ADVICE("wait for the next backup")
+                                                        : advise(arena, "run %p", advise_action(&create, arena));
     if (one->flaw.missing_volumes > 0) {
-        return arena_printf(arena, "Find out what has removed files from the target, and %s.", again);
+        return advise(arena, "Find out what has removed files from the target, and %p.", again);
     }
-    return arena_printf(arena, "For a consistent one, %s. To accept inconsistent backups, set backups.freeze=false.",
-                        again);
+    return advise(arena, "For a consistent one, %p. To accept inconsistent backups, set backups.freeze=false.", again);
 }
 
 static int add_flawed(struct sql *sql, struct flaw_check *check, const struct flawed_object *one, struct error *err)
@@ -83,7 +82,7 @@ static int add_flawed(struct sql *sql, struct flaw_check *check, const struct fl
     }
     struct condition condition = watch_condition_of(WARNING_BACKUP_FLAWED, &owner, one->object.target, arena);
     condition.cause = describe_flaw(one, arena);
-    condition.fix = advise(one, &condition, &owner, arena);
+    condition.advice = advise_backup(one, &condition, &owner, arena);
     check->found = arena_grow(arena, check->found, check->count, sizeof condition);
     check->found[check->count++] = condition;
     return STATUS_OK;

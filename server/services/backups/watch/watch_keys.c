@@ -2,6 +2,7 @@
 #include "watch.h"
 
 #include "server/agent/system/conditions.h"
+#include "server/model/advice.h"
 #include "server/model/backups/encryption_keys.h"
 #include "server/services/backups/bucket.h"
 
@@ -22,11 +23,12 @@ void watch_check_keys(struct arena *arena)
             .kind = WARNING_BACKUP_PLAIN,
             .part = names[i],
             .cause = arena_printf(arena, "%s has no encryption_key, so whoever reads it gets all data.", bucket.label),
-            .fix = arena_printf(arena,
-                                "Add an encrypted target with \"covey backup target add\", send the backups there, and "
-                                "remove this one. To keep unencrypted backups, run \"covey backup target edit %s "
-                                "encryption_key=" ENCRYPTION_NONE "\".",
-                                names[i])};
+            .advice = advise(arena,
+                             "Add an encrypted target with %p, send the backups there, and remove this one. To keep "
+                             "unencrypted backups, run %p.",
+                             ACTION(arena, BACKUP_TARGET_ADD),
+                             ACTION(arena, BACKUP_TARGET_EDIT, .backup_target = names[i],
+                                    .config = {{"encryption_key", ENCRYPTION_NONE}}))};
     }
     conditions_replace(WARNING_BACKUP_PLAIN, true, found, found_count);
 }

@@ -11,8 +11,8 @@
 #include "server/core/base/stored_names.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/core/warnings/warnings.h"
+#include "server/model/advice.h"
 #include "server/model/instances/oci_rules.h"
-#include "server/model/keys/project_name.h"
 #include "server/services/instances/policy/restricted.h"
 #include "server/services/instances/read/missing_volume.h"
 #include "server/services/networks/addresses/subnet_change.h"
@@ -31,14 +31,20 @@ enum {
 static atomic_int rounds_due;
 static atomic_bool has_warnings;
 
+struct advised_object {
+    const char *url;
+    Advice *advice;
+};
+
 struct audit {
     struct arena arena;
     struct settings found;    /* URL → message */
     struct settings projects; /* URL → project */
-    struct settings fixes;    /* URL → fix, of instances and profiles */
-    struct settings stored;   /* URL → message, of warnings that are not resolved */
-    struct warning *writes;   /* a message raises, NULL resolves */
-    size_t write_count, written;
+
+    struct settings stored;         /* URL → message, of warnings that are not resolved */
+    struct warning *writes;         /* a message raises, NULL resolves */
+    struct advised_object *advised; /* instances and profiles */
+    size_t write_count, written, advised_count;
 };
 
 /* ---- the rules, applied as if every value were new ---- */
@@ -141,25 +147,49 @@ static const char *find_invalid_key(const struct settings *config, bool profile)
     return NULL;
 }
 
-static const char *advise(const struct restricted_subject *subject, const struct settings *own, struct arena *arena)
+static Advice *advise_correction(const struct restricted_subject *subject, const struct settings *own,
+                                 struct arena *arena)
 {
-    const char *command = subject->profile ? "profile" : "config", *key = find_invalid_key(own, subject->profile);
-    const char *name = project_word(subject->name, arena), *project = project_option(subject->project, arena);
-    if (key == NULL) {
-        return arena_printf(arena, "Correct the named setting with \"covey %s edit %s%s\"%s.", command, name, project,
-                            subject->profile ? "" : ", or in the profile that has it");
+    const char *key = find_invalid_key(own, subject->profile), *project = subject->project, *name = subject->name;
+    const struct action_setting setting = {key, .placeholder = "VALUE"};
+    if (key == NULL && subject->profile) {
+        return advise(arena, "Correct the named setting with %p.",
+                      ACTION(arena, PROFILE_EDIT, .project = project, .name = name));
     }
-    return arena_printf(arena,
-                        "Correct the value with \"covey %s set %s %s=VALUE%s\", or remove it with \"covey %s unset %s "
-                        "%s%s\".",
-                        command, name, key, project, command, name, key, project);
+    if (key == NULL) {
+        return advise(arena, "Correct the named setting with %p, or in the profile that has it.",
+                      ACTION(arena, CONFIG_EDIT, .project = project, .instance = name));
+    }
+    return advise(arena, "Correct the value with %p, or remove it with %p.",
+                  subject->profile
+                      ? ACTION(arena, PROFILE_SET, .project = project, .name = name, .config = {setting})
+                      : ACTION(arena, CONFIG_SET, .project = project, .instance = name, .config = {setting}),
+                  subject->profile ? ACTION(arena, PROFILE_UNSET, .project = project, .name = name, .part = key)
+                                   : ACTION(arena, CONFIG_UNSET, .project = project, .instance = name, .part = key));
+}
+
+static void note_advice(struct audit *audit, const char *url, Advice *advice)
+{
+    audit->advised = arena_grow(&audit->arena, audit->advised, audit->advised_count, sizeof *audit->advised);
+    audit->advised[audit->advised_count++] = (struct advised_object){url, advice};
+}
+
+/* The latest counts. */
+static Advice *find_advice(const struct audit *audit, const char *url)
+{
+    for (size_t i = audit->advised_count; i-- > 0;) {
+        if (str_eq(audit->advised[i].url, url)) {
+            return audit->advised[i].advice;
+        }
+    }
+    return NULL;
 }
 
 static int audit_disks(struct sql *sql, struct audit *audit, const struct instance *instance, struct error *err)
 {
     for (size_t i = 0; i < instance->expanded.devices.count; i++) {
         const struct device_settings *disk = &instance->expanded.devices.items[i];
-        const char *advice = NULL;
+        Advice *advice = NULL;
         struct error finding = ERROR_INIT;
         if (disk_volume(disk) != DISK_GONE) {
             continue;
@@ -171,8 +201,7 @@ static int audit_disks(struct sql *sql, struct audit *audit, const struct instan
         error_set(&finding, STATUS_NOT_FOUND, "The volume \"%s/%s\" of disk \"%s\" is missing",
                   settings_get(&disk->options, "pool"), volume_of_device(disk, &audit->arena), disk->name);
         add_finding(audit, url, instance->project, &finding);
-        settings_set(&audit->fixes, url, arena_printf(&audit->arena, "The instance cannot start, so %s.", advice),
-                     &audit->arena);
+        note_advice(audit, url, advise(&audit->arena, "The instance cannot start, so %p.", advice));
         break;
     }
     return STATUS_OK;
@@ -194,7 +223,7 @@ static int audit_instances(struct sql *sql, struct audit *audit, struct error *e
             const struct restricted_subject subject = {.name = list[i].name, .project = list[i].project};
             const char *url = instance_url(&audit->arena, "instances", subject.project, subject.name);
             add_finding(audit, url, subject.project, &refusal);
-            settings_set(&audit->fixes, url, advise(&subject, &list[i].own.config, &audit->arena), &audit->arena);
+            note_advice(audit, url, advise_correction(&subject, &list[i].own.config, &audit->arena));
         }
         if (list[i].phase == PHASE_CREATED && audit_disks(sql, audit, &list[i], err) != STATUS_OK) {
             return (int)err->code;
@@ -220,7 +249,7 @@ static int audit_profiles(struct sql *sql, struct audit *audit, struct error *er
             check_values(&subject, &spec, &spec, &refusal) != STATUS_OK) {
             const char *url = instance_url(&audit->arena, "profiles", subject.project, subject.name);
             add_finding(audit, url, subject.project, &refusal);
-            settings_set(&audit->fixes, url, advise(&subject, &spec.config, &audit->arena), &audit->arena);
+            note_advice(audit, url, advise_correction(&subject, &spec.config, &audit->arena));
         }
     }
     return sql_done(s, err);
@@ -282,7 +311,7 @@ static void add_write(struct audit *audit, const char *url, const char *message)
                                                            .project = settings_get(&audit->projects, url),
                                                            .entity_url = url,
                                                            .message = message,
-                                                           .fix = settings_get(&audit->fixes, url)};
+                                                           .advice = find_advice(audit, url)};
 }
 
 static int write_warnings(struct sql *sql, void *ud, struct buf *result, struct error *err)

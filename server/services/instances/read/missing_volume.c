@@ -2,8 +2,7 @@
 #include "missing_volume.h"
 
 #include "proto/core/hint.h"
-#include "server/core/base/advice.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
 #include "server/services/volumes/namesakes.h"
@@ -27,19 +26,24 @@ static int find_namesake(struct sql *sql, const struct instance *instance, const
 }
 
 /* The command that leaves the instance without the disk. Its removal must not uncover a profile's device. */
-static const char *describe_removal(const struct instance *instance, const char *device, bool is_inherited,
-                                    struct arena *arena)
+static Advice *describe_removal(const struct instance *instance, const char *device, bool is_inherited,
+                                struct arena *arena)
 {
-    const bool is_own = devices_find(&instance->own.devices, device) != NULL;
-    const char *verb = is_inherited ? "set" : "remove", *rest = is_inherited ? " type=none" : "";
-    return arena_printf(arena, "\"covey config device %s %s %s%s%s\"", is_own ? verb : "add", instance->name,
-                        advice_word(device, arena), is_own ? rest : " none", project_option(instance->project, arena));
+    struct advised_action removal = {ACTION_CONFIG_DEVICE_REMOVE, .project = instance->project,
+                                     .instance = instance->name, .part = device};
+    if (devices_find(&instance->own.devices, device) == NULL) {
+        removal.type = ACTION_CONFIG_DEVICE_ADD;
+    } else if (is_inherited) {
+        removal.type = ACTION_CONFIG_DEVICE_SET;
+        removal.config[0] = (struct action_setting){"type", "none"};
+    }
+    return advise_action(&removal, arena);
 }
 
 static int advise_device(struct sql *sql, const struct instance *instance, const struct device_settings *device,
-                         struct arena *arena, const char **advice, struct error *err)
+                         struct arena *arena, Advice **advice, struct error *err)
 {
-    const char *project = project_option(instance->project, arena);
+
     struct volume *elsewhere = NULL;
     struct spec inherited = {};
     bool has_namesake = false;
@@ -49,28 +53,27 @@ static int advise_device(struct sql *sql, const struct instance *instance, const
                         err) != STATUS_OK) {
         return (int)err->code;
     }
-    const char *removal =
+    const Advice *removal =
         describe_removal(instance, device->name, devices_find(&inherited.devices, device->name) != NULL, arena);
 
     if (elsewhere != NULL && !elsewhere->remote && elsewhere->member != instance->member) {
-        *advice = arena_printf(arena, "run \"covey move %s%s --target %s\" to join the volume on that member",
-                               instance->name, project, elsewhere->member_name);
+        *advice = advise(arena, "run %p to join the volume on that member",
+                         ACTION(arena, MOVE, .project = instance->project, .instance = instance->name,
+                                .member = elsewhere->member_name));
     } else if (!has_namesake) {
-        *advice = arena_printf(arena, "restore the volume, or run %s to do without it", removal);
+        *advice = advise(arena, "restore the volume, or run %p to do without it", removal);
     } else if (devices_find(&instance->own.devices, device->name) != NULL) {
-        *advice = arena_printf(arena, "run %s, and attach the volume that has its name now if that has the right data",
-                               removal);
-    } else {
         *advice =
-            arena_printf(arena,
-                         "run \"covey config device override %s %s%s\" if the volume that has its name now has the "
-                         "right data",
-                         instance->name, advice_word(device->name, arena), project);
+            advise(arena, "run %p, and attach the volume that has its name now if that has the right data", removal);
+    } else {
+        *advice = advise(arena, "run %p if the volume that has its name now has the right data",
+                         ACTION(arena, CONFIG_DEVICE_OVERRIDE, .project = instance->project, .instance = instance->name,
+                                .part = device->name));
     }
     return STATUS_OK;
 }
 
-int missing_volume_advise(struct sql *sql, const struct instance *instance, struct arena *arena, const char **advice,
+int missing_volume_advise(struct sql *sql, const struct instance *instance, struct arena *arena, Advice **advice,
                           struct error *err)
 {
     *advice = NULL;
@@ -90,7 +93,7 @@ int missing_volume_advise(struct sql *sql, const struct instance *instance, stru
 struct volume_advice {
     const struct instance *instance;
     struct arena *arena;
-    const char *text;
+    Advice *text;
 };
 
 static int read_advice(struct sql *sql, void *ud, struct error *err)
@@ -104,7 +107,7 @@ int missing_volume_hint(const struct instance *instance, struct arena *arena, st
     struct volume_advice advice = {.instance = instance, .arena = arena};
     if (daemon_read(the_daemon, DB_LOCAL, read_advice, &advice, NULL, ERROR_IGNORED) == STATUS_OK &&
         advice.text != NULL) {
-        error_hint(err, "%s", advice.text);
+        error_hint(err, "%s", advice.text->text);
     }
     return (int)err->code;
 }

@@ -11,7 +11,7 @@
 #include "server/cluster/members.h"
 #include "server/cluster/status_changes.h"
 #include "server/core/warnings/warnings.h"
-#include "server/model/keys/project_name.h"
+#include "server/model/advice.h"
 #include "server/services/instances/instance.h"
 #include "server/services/instances/policy/start_protection.h"
 #include "server/services/instances/read/missing_volume.h"
@@ -139,7 +139,7 @@ struct findings_of_round {
 };
 
 static void add_finding(struct findings_of_round *findings, const struct instance *instance, const char *cause,
-                        const char *fix)
+                        Advice *advice)
 {
     findings->list = arena_grow(&findings->round->arena, findings->list, findings->count, sizeof *findings->list);
     findings->list[findings->count++] = (struct condition){.kind = WARNING_INSTANCE_NOT_RUNNING,
@@ -148,7 +148,7 @@ static void add_finding(struct findings_of_round *findings, const struct instanc
                                                            .name = instance->name,
                                                            .member = instance->member,
                                                            .cause = cause,
-                                                           .fix = fix};
+                                                           .advice = advice};
 }
 
 static void report_waiting_start(struct findings_of_round *findings, const struct instance *instance)
@@ -157,8 +157,8 @@ static void report_waiting_start(struct findings_of_round *findings, const struc
     const char *obstacle = automatic_start_obstacle(instance, arena);
     if (obstacle != NULL) {
         add_finding(findings, instance, arena_printf(arena, "Its automatic start is waiting: %s", obstacle),
-                    arena_printf(arena, "It starts when the other operation has ended; see \"covey operation list%s\".",
-                                 project_option(instance->project, arena)));
+                    advise(arena, "It starts when the other operation has ended; see %p.",
+                           ACTION(arena, OPERATION_LIST, .project = instance->project)));
     }
 }
 
@@ -174,10 +174,11 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     }
     one->power = instance->power;
     one->since_ms = one->power.pending ? time_mono_ms() : find_since(one);
-    const char *object = arena_printf(arena, "%s%s", instance->name, project_option(instance->project, arena));
+    const char *project = instance->project, *name = instance->name;
     if (power_should_run(one->power.state) && restart_delay_loops(one->id, &instance->used_ns, time_mono_ms())) {
         add_finding(findings, instance, "Its program keeps exiting soon after boot.autorestart has started it",
-                    arena_printf(arena, "Look for the cause with \"covey console %s --show-log\".", object));
+                    advise(arena, "Look for the cause with %p.",
+                           ACTION(arena, CONSOLE, .project = project, .instance = name, .flags = "show-log")));
         return STATUS_OK;
     }
     if (code_alive(one->code) || !(power_should_run(one->power.state) || one->power.state == POWER_FAILED)) {
@@ -199,21 +200,22 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     if (cause == NULL) {
         return STATUS_OK;
     }
-    const char *fix = "Remove the cause, and run", *for_volume = NULL;
+    Advice *first = PLAIN_ADVICE("Remove the cause, and run"), *for_volume = NULL;
     if (missing_volume_advise(sql, instance, arena, &for_volume, err) != STATUS_OK) {
         return (int)err->code;
     }
     if (one->code == CODE_ERROR) {
-        fix = arena_printf(arena, "Run \"covey stop --force %s\", and then", object);
+        first = advise(arena, "Run %p, and then",
+                       ACTION(arena, STOP, .project = project, .instance = name, .flags = "force"));
     } else if (for_volume != NULL) {
-        fix = arena_printf(arena, "A volume is missing, so %s. Then run", for_volume);
+        first = advise(arena, "A volume is missing, so %p. Then run", for_volume);
     } else if (!instance_ends_with_stop(instance)) {
-        fix = arena_printf(arena,
-                           "If it is to stay stopped, run \"covey stop %s\". Otherwise look for the cause with \"covey "
-                           "logs %s\", and run",
-                           object, object);
+        first = advise(arena, "If it is to stay stopped, run %p. Otherwise look for the cause with %p, and run",
+                       ACTION(arena, STOP, .project = project, .instance = name),
+                       ACTION(arena, LOGS, .project = project, .instance = name));
     }
-    add_finding(findings, instance, cause, arena_printf(arena, "%s \"covey start %s\".", fix, object));
+    add_finding(findings, instance, cause,
+                advise(arena, "%p %p.", first, ACTION(arena, START, .project = project, .instance = name)));
     return STATUS_OK;
 }
 

@@ -7,8 +7,8 @@
 #include "server/cluster/members.h"
 #include "server/core/base/table_watch.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
-#include "server/model/keys/project_name.h"
 #include "server/model/networks/acl_rules.h"
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/ovn/monitors.h"
@@ -65,12 +65,16 @@ static void add_condition(struct check *check, struct condition condition)
 /* ---- names without an address ---- */
 
 /* For a row of add_missing_targets(). A name with a slash is in another project than the network. */
-static const char *removal_command(struct sql_stmt *row, const char *name, struct arena *arena)
+static Advice *removal_action(struct sql_stmt *row, const char *name, struct arena *arena)
 {
-    if (str_eq(sql_text(row, 1), "load-balancer") && strchr(name, '/') == NULL) {
-        return arena_printf(arena, "unexpose %s --address %s", name, sql_text(row, 4));
+    const char *network = sql_text(row, 2), *project = sql_text(row, 3), *listen = sql_text(row, 4);
+    if (!str_eq(sql_text(row, 1), "load-balancer")) {
+        return ACTION(arena, FORWARD_EDIT, .project = project, .name = network, .part = listen);
     }
-    return arena_printf(arena, "network %s edit %s %s", sql_text(row, 1), sql_text(row, 2), sql_text(row, 4));
+    return strchr(name, '/') != NULL
+               ? ACTION(arena, LOAD_BALANCER_EDIT, .project = project, .name = network, .part = listen)
+               : ACTION(arena, UNEXPOSE, .project = project, .instance = name,
+                        .flags = arena_printf(arena, "address=%s", listen));
 }
 
 /* Columns: the kind's noun, its command, network, project, listen address, content. */
@@ -94,10 +98,10 @@ static void add_missing_targets(struct check *check, struct sql_stmt *row)
                 .culprit = culprit_network(sql_text(row, 3), sql_text(row, 2), "", arena),
                 .cause = arena_printf(arena, "The %s %s leads to the instance %s, which has no address in this network",
                                       sql_text(row, 0), sql_text(row, 4), name),
-                .fix = arena_printf(arena,
-                                    "Remove the target with \"covey %s%s\", unless its instance is about to get a NIC "
-                                    "in the network.",
-                                    removal_command(row, name, arena), project_option(sql_text(row, 3), arena))});
+                .advice = advise(arena,
+                                 "Remove the target with %p, unless its instance is about to get a NIC "
+                                 "in the network.",
+                                 removal_action(row, name, arena))});
     }
     json_decref(content);
 }
@@ -188,28 +192,29 @@ static bool is_confirmed(struct check *check, const struct placed_balancer *plac
 }
 
 struct remedy {
-    const char *resumes; /* the commands for the first paused instances */
-    size_t paused_count;
-    bool has_dead_service;
+    Advice *resumes; /* the commands for the first paused instances; NULL if none is */
+    bool has_more_paused, has_dead_service;
 };
 
 static void note_paused(struct remedy *remedy, const struct address_holder *holder, struct arena *arena)
 {
-    const char *command =
-        arena_printf(arena, "\"covey resume %s%s\"", holder->name, project_option(holder->project, arena));
-    if (strstr(remedy->resumes, command) == NULL && remedy->paused_count++ < RESUMES_MAX) {
-        remedy->resumes = arena_printf(arena, "%s%s%s", remedy->resumes, remedy->paused_count > 1 ? ", " : "", command);
+    Advice *resumes = advice_join(remedy->resumes, ", ",
+                                  ACTION(arena, UNPAUSE, .project = holder->project, .instance = holder->name), arena);
+    if (resumes->n_actions > RESUMES_MAX) {
+        remedy->has_more_paused = true;
+    } else {
+        remedy->resumes = resumes;
     }
 }
 
-static const char *describe_remedy(const struct remedy *remedy, struct arena *arena)
+static Advice *describe_remedy(const struct remedy *remedy, struct arena *arena)
 {
-    if (remedy->paused_count == 0) {
-        return "Start the service in each instance";
+    if (remedy->resumes == NULL) {
+        return PLAIN_ADVICE("Start the service in each instance");
     }
-    return arena_printf(arena, "Resume the paused instance%s with %s%s%s", remedy->paused_count > 1 ? "s" : "",
-                        remedy->resumes, remedy->paused_count > RESUMES_MAX ? " and so on" : "",
-                        remedy->has_dead_service ? ", and start the service in each other instance" : "");
+    return advise(arena, "Resume the paused instance%s with %p%s%s", remedy->resumes->n_actions > 1 ? "s" : "",
+                  remedy->resumes, remedy->has_more_paused ? " and so on" : "",
+                  remedy->has_dead_service ? ", and start the service in each other instance" : "");
 }
 
 static void check_balancer(struct check *check, const struct checked_balancer *checked)
@@ -218,7 +223,7 @@ static void check_balancer(struct check *check, const struct checked_balancer *c
     struct arena *arena = &check->arena;
     const char *list = "", *culprit = NULL;
     size_t count = 0;
-    struct remedy remedy = {.resumes = ""};
+    struct remedy remedy = {};
     for (size_t i = 0; i < placed->endpoints.count; i++) {
         const struct balancer_endpoint *endpoint = &placed->endpoints.items[i];
         const struct endpoint_health health = backend_survey_health(&check->survey, placed, endpoint, arena);
@@ -253,17 +258,17 @@ static void check_balancer(struct check *check, const struct checked_balancer *c
     if (count == 0) {
         return;
     }
-    add_condition(check,
-                  (struct condition){
-                      .name = placed->network,
-                      .project = checked->project,
-                      .part = placed->listen,
-                      .culprit = culprit,
-                      .cause = arena_printf(arena, "The load balancer %s gets no answer from%s%s", placed->listen, list,
-                                            count > NAMED_MAX ? " and other backends" : ""),
-                      .fix = arena_printf(arena, "%s; \"covey network load-balancer info %s %s%s\" shows the backends.",
-                                          describe_remedy(&remedy, arena), placed->network, placed->listen,
-                                          project_option(checked->project, arena))});
+    add_condition(
+        check,
+        (struct condition){.name = placed->network,
+                           .project = checked->project,
+                           .part = placed->listen,
+                           .culprit = culprit,
+                           .cause = arena_printf(arena, "The load balancer %s gets no answer from%s%s", placed->listen,
+                                                 list, count > NAMED_MAX ? " and other backends" : ""),
+                           .advice = advise(arena, "%p; %p shows the backends.", describe_remedy(&remedy, arena),
+                                            ACTION(arena, LOAD_BALANCER_INFO, .project = checked->project,
+                                                   .name = placed->network, .part = placed->listen))});
 }
 
 static void check_balancers(struct check *check)

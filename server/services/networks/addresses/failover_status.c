@@ -11,6 +11,7 @@
 #include "server/core/base/keys.h"
 #include "server/core/base/project.h"
 #include "server/core/scheduler/scheduler.h"
+#include "server/model/advice.h"
 #include "server/model/culprits.h"
 
 #include <jansson.h>
@@ -166,15 +167,15 @@ static bool describe_fault(const struct survey *survey, const struct address_sta
     if (status->foreign_hwaddr != NULL) {
         fault = arena_printf(survey->arena, "is used by the host with MAC address %s, which is not a member",
                              status->foreign_hwaddr);
-        out->fix = "Give that host another address, and exclude this one from the LAN's DHCP range.";
+        out->advice = PLAIN_ADVICE("Give that host another address, and exclude this one from the LAN's DHCP range.");
     } else if (status->failure != NULL) {
         fault = arena_printf(survey->arena, "has a fault on %s", status->failure);
-        out->fix = "Remove the cause on that host; its daemon tries again automatically.";
+        out->advice = PLAIN_ADVICE("Remove the cause on that host; its daemon tries again automatically.");
     } else if (address->n_holders == 0) {
         fault = "is not held by any member";
     } else if (address->n_holders > 1) {
         fault = arena_printf(survey->arena, "is held by both %s and %s", address->holders[0], address->holders[1]);
-        out->fix = "Make the LAN pass ARP and neighbor discovery between the members.";
+        out->advice = PLAIN_ADVICE("Make the LAN pass ARP and neighbor discovery between the members.");
     } else if (address->n_standbys == 0 && members > 1 && (strict || status->reporting == members)) {
         fault = arena_printf(survey->arena, "is held by %s, and no other member can take it over", address->holders[0]);
     } else {

@@ -76,7 +76,9 @@ function rehearsalRemedy(subject: Subject): ReturnType<Remedy> {
 function restoreRemedy(subject: Subject): JSX.Element {
   const { backup_target: target, project, instance, pool, volume, member, flags } = subject;
   const backup = { kind: volume ? "volume" : "instance", project, pool, name: volume || instance };
-  return target && backup.name ? (
+  // The dialog would choose the latest backup.
+  const isEarlier = flags.some((flag) => flag.startsWith("before="));
+  return target && backup.name && !isEarlier ? (
     <RecoverButton label="Restore backup" target={target} backup={backup} advised={{ member, flags }} />
   ) : (
     showBackups()

@@ -151,7 +151,8 @@ function remedies(): Record<string, Remedy> {
 
 function subjectOf(action: AdvisedAction, advice: string): Subject {
   const empty = { project: "", instance: "", pool: "", volume: "", member: "", backup_target: "", name: "" };
-  const subject = { ...empty, flags: [], config: {}, ...action, advice };
+  const rest = { part: "", command_line: "", last_resort: false, flags: [], config: {} };
+  const subject = { ...empty, ...rest, ...action, advice };
   const key = instanceKey({ project: subject.project, name: subject.instance });
   return { ...subject, found: instances.value.value?.get(key) };
 }
@@ -201,7 +202,7 @@ function ButtonsByObject({ subjects }: { subjects: Subject[] }): JSX.Element {
   );
 }
 
-/** `advice` is the text from which the server has taken the actions. */
+/** `advice` is the text that names the actions. */
 export function Remedies(props: { actions?: AdvisedAction[]; advice: string }): JSX.Element | null {
   useStore(instances);
   useStore(members);
