@@ -60,11 +60,11 @@ class BlockHost(DrillHost):
         command = ("zpool", "list", "-Ho", "name") if self.driver == "zfs" else ("vgs", "--noheadings", "-o", "vg_name")
         return [name for name in output(*command).split() if name.startswith(f"{self.name}-")]
 
-    def release_disk(self):
+    def release_disk(self, devices):
         for name in self.own_groups():
             command = ("zpool", "export", name) if self.driver == "zfs" else ("vgchange", "--activate", "n", name)
             wait_until(lambda: succeeds(*command), SLOW_SECONDS, f"the release of {name}", every=1)
-        for device in loop_devices(self.disks[self.driver]):
+        for device in devices:
             output("losetup", "--detach", f"/dev/{device.name}")
 
     def full(self, pool, spare_bytes):
@@ -130,8 +130,9 @@ class BlockHosts(DrillHosts):
         member.kill()
         for image in images:
             wait_until(lambda: capture_disk(image), SLOW_SECONDS, f"a copy of {image}")
+        devices = loop_devices(member.disks[member.driver])  # the kernel forgets the file's path with its namespace
         member.holder.communicate()
-        member.release_disk()
+        member.release_disk(devices)
         for image in images:
             wait_until(lambda: not loop_devices(image), SECONDS, f"{image} to be unmounted", every=0.2)
             os.replace(f"{image}.captured", image)

@@ -18,6 +18,7 @@ from .plan import TENANT, Instance
 
 SPEEDUP = 3
 THRESHOLD_SECONDS = 10
+SLOW_THRESHOLD_SECONDS = 20  # in an emulated machine; each new leader begins it again
 POOL_MIB = 512
 FILE_BYTES = 20000
 AGE_STEP_SECONDS = 1.5  # covey gives ages in whole seconds, so a copy must be this much later than a write
@@ -33,6 +34,7 @@ class World(Session):
         super().__init__(seed)
         self.plan, self.ledger = plan, Ledger(self)
         self.seconds = SECONDS * plan.slowness
+        self.threshold_seconds = SLOW_THRESHOLD_SECONDS if plan.driver else THRESHOLD_SECONDS
         self.note(str(self.plan))
         self.writes = collections.defaultdict(list)  # by disk, oldest first
         if self.plan.restic:
@@ -65,7 +67,7 @@ class World(Session):
 
     def create_hosts(self, config):
         plan = self.plan
-        config = config | {"cluster.offline_threshold": str(THRESHOLD_SECONDS * plan.slowness)}
+        config = config | {"cluster.offline_threshold": str(self.threshold_seconds)}
         if plan.driver:
             self.hosts = BlockHosts(len(plan.members), plan.driver, config=config)
         else:
@@ -132,7 +134,7 @@ class World(Session):
             self.covey(f"backup create {self.target.name} {one.argument} --project {one.project}")
 
     def turn_healing_on(self):
-        threshold = THRESHOLD_SECONDS * self.plan.slowness
+        threshold = self.threshold_seconds
         self.request("PATCH", "/1.0", {"config": {"cluster.healing_threshold": str(threshold)}})
 
     def back_up(self, disks):
