@@ -115,6 +115,7 @@ static struct op *make(struct rpc_call *call, const struct op_spec *spec)
     op->metadata = load_object(spec->metadata_json);
     op->asked_afar = rpc_call_forwarded(call) > 0;
     op__requestor_set(op, rpc_caller(call));
+    op->client_request = rpc_call_method(call)->input;
     if (spec->request != NULL) {
         op->request_len = protobuf_c_message_get_packed_size(spec->request);
         op->request = xmalloc(op->request_len + 1);

@@ -56,6 +56,7 @@ struct op {
     uint64_t member;
     bool local;
     char request_id[64]; /* of local operations; see request_scoped_id() */
+    const ProtobufCMessageDescriptor *client_request; /* the type of the call that has created it; NULL if unknown */
     struct caller requestor; /* with the credential of a client, but without class and projects */
     uint8_t *request;
     size_t request_len;

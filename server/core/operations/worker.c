@@ -320,7 +320,7 @@ static void run_one(struct op *op)
     }
     if (!again && final == OP_FAILURE) {
         err.code = (enum status)status;
-        refusal_narrow(&err, NULL, op->requestor.restricted);
+        refusal_narrow(&err, op->client_request, op->requestor.restricted);
         op->error = error_details_make(&err, &op->arena); /* no other thread reads it before the status is final */
     }
     struct end end = {.op = op, .status = final, .err = text, .err_code = status};

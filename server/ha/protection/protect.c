@@ -22,13 +22,30 @@
 
 enum { REPLICAS_DEFAULT = 2, BACKUPS_KEPT_DEFAULT = 7, MS_PER_S = 1000 };
 
-static int offer_only_backups(struct error *err)
+bool protection__has_failover_options(const Covey__V1__ProtectInstancesRequest *request)
 {
+    return request->replicas != 0 || request->failover_after != 0 || request->max_loss != 0 ||
+           !str_empty(request->replica_schedule);
+}
+
+bool protection__has_backup_options(const Covey__V1__ProtectInstancesRequest *request)
+{
+    return request->backup_keep != 0 || !str_empty(request->backup_target) || !str_empty(request->backup_schedule);
+}
+
+static int offer_only_backups(const struct protection_plan *plan, struct error *err)
+{
+    if (!plan->shown->backups || protection__has_failover_options(plan->request)) {
+        return (int)err->code;
+    }
     return error_offer(err, OPTION_NO_FAILOVER, "to set up only backups, leave failover out[ ({})]");
 }
 
-static int offer_only_failover(struct error *err)
+static int offer_only_failover(const struct protection_plan *plan, struct error *err)
 {
+    if (!plan->shown->failover || protection__has_backup_options(plan->request)) {
+        return (int)err->code;
+    }
     return error_offer(err, OPTION_NO_BACKUPS, ", or leave backups out[ ({})]");
 }
 
@@ -96,7 +113,7 @@ static int choose_count(struct sql *sql, struct protection_plan *plan, struct pr
     }
     if (count == 0 || count < requested) {
         error_set(err, STATUS_FAILED_PRECONDITION, "%.*s", (int)strlen(refusal) - 1, refusal); /* without its period */
-        return count == 0 ? offer_only_backups(err) : STATUS_FAILED_PRECONDITION;
+        return count == 0 ? offer_only_backups(plan, err) : STATUS_FAILED_PRECONDITION;
     }
     if (requested > 0 || present == 0) {
         set_number(plan, step, REPLICA_MEMBERS, (int64_t)count);
@@ -145,7 +162,7 @@ static int describe_failover(struct sql *sql, struct protection_plan *plan, stru
     struct pool_abilities pools;
     if (next->shared && next->obstacle != NULL) {
         error_set(err, STATUS_FAILED_PRECONDITION, "It cannot fail over, because %s", next->obstacle);
-        return offer_only_backups(err);
+        return offer_only_backups(plan, err);
     }
     if (next->shared) {
         ADD_TEXT(step->shown, effects, arena, "It is on shared storage, so it needs no replicas.");
@@ -182,13 +199,13 @@ static int choose_target(struct protection_plan *plan, struct protection_step *s
     if (str_empty(target) && !rpc_views_server(plan->caller)) {
         error_invalid(err, "backup_target", "backup_target: must be named");
         error_hint_shell(err, "ask an administrator for the name[ (--backup-target)]");
-        return offer_only_failover(err);
+        return offer_only_failover(plan, err);
     }
     const size_t count = str_empty(target) ? bucket_target_names(plan->arena, &names) : 0;
     if (str_empty(target) && count == 0) {
         error_set(err, STATUS_FAILED_PRECONDITION, "There is no backup target");
         error_hint_shell(err, "add one[ with \"covey backup target add\"]");
-        return offer_only_failover(err);
+        return offer_only_failover(plan, err);
     }
     if (count > 1) {
         error_invalid(err, "backup_target", "backup_target: must be named");
@@ -208,7 +225,7 @@ static int choose_backups(struct sql *sql, struct protection_plan *plan, struct 
             return (int)err->code;
         }
         error_hint(err, "an administrator can set restricted.backups=allow");
-        return offer_only_failover(err);
+        return offer_only_failover(plan, err);
     }
     if (choose_target(plan, step, err) != STATUS_OK) {
         return (int)err->code;
@@ -387,8 +404,7 @@ int protection__choose(struct sql *sql, struct protection_plan *plan, struct err
     plan->shown->failover = !request->no_failover && plan->member_count > 1;
     plan->shown->backups = !request->no_backups;
     if (!request->no_failover && !plan->shown->failover) {
-        if (request->no_backups || request->replicas > 0 || request->failover_after > 0 || request->max_loss > 0 ||
-            !str_empty(request->replica_schedule)) {
+        if (request->no_backups || protection__has_failover_options(request)) {
             return error_set(err, STATUS_FAILED_PRECONDITION, "Failover needs a cluster of several hosts");
         }
         ADD_TEXT(plan->cluster.shown, warnings, plan->arena, "There is only one host, so nothing can fail over.");

@@ -63,6 +63,8 @@ struct settings protection__read_record(const char *text, struct arena *arena);
 bool protection__inherit(struct settings *to, const struct settings *from, struct arena *arena);
 
 /* ---- protect.c, unprotect.c: inside transactions; they fill the steps ---- */
+bool protection__has_failover_options(const Covey__V1__ProtectInstancesRequest *request);
+bool protection__has_backup_options(const Covey__V1__ProtectInstancesRequest *request);
 int protection__choose(struct sql *sql, struct protection_plan *plan, struct error *err);
 int protection__choose_undo(struct sql *sql, struct protection_plan *plan, struct error *err);
 

@@ -42,14 +42,12 @@ static int check_options(const Covey__V1__ProtectInstancesRequest *request, stru
     if (request->no_failover && request->no_backups) {
         return error_set(err, STATUS_INVALID_ARGUMENT, "Without failover and backups, there is nothing to set up");
     }
-    if (request->no_failover && (request->replicas != 0 || request->failover_after != 0 || request->max_loss != 0 ||
-                                 !str_empty(request->replica_schedule))) {
+    if (request->no_failover && protection__has_failover_options(request)) {
         return error_invalid(
             err, "no_failover",
             "no_failover: cannot be combined with replicas, replica_schedule, max_loss or failover_after");
     }
-    if (request->no_backups &&
-        (request->backup_keep != 0 || !str_empty(request->backup_target) || !str_empty(request->backup_schedule))) {
+    if (request->no_backups && protection__has_backup_options(request)) {
         return error_invalid(err, "no_backups",
                              "no_backups: cannot be combined with backup_target, backup_schedule or backup_keep");
     }

@@ -4,6 +4,7 @@
 #include "proto/core/speedup.h"
 #include "proto/core/time_text.h"
 #include "proto/core/time_units.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/scheduler/scheduler.h"
 #include "server/model/advice.h"
@@ -218,8 +219,8 @@ int acme__renew(struct rpc_call *call, const Covey__V1__Empty *request, Covey__V
                 struct error *err, void *ud)
 {
     if (atomic_load(&ordering)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "An order is in progress; \"covey acme show\" has its result");
+        error_set(err, STATUS_FAILED_PRECONDITION, "An order is in progress");
+        return error_hint_shell(err, "\"covey acme show\" has its result");
     }
     pthread_mutex_lock(&working);
     const int status = reconcile(true, rpc_arena(call), err);

@@ -216,12 +216,26 @@ static int refuse(struct draft *draft, const char *problem, bool force, struct e
     return problem == NULL || force ? STATUS_OK : error_set(err, STATUS_FAILED_PRECONDITION, "%s", problem);
 }
 
-static int check_members(struct draft *draft, bool force, struct error *err)
+static bool any_member_passes(const struct draft *draft)
+{
+    for (size_t i = 0; i < draft->probe.count; i++) {
+        if (!draft->probe.members[i].offline && str_empty(draft->probe.members[i].result->problem)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Even with `force`, a new target is read, and a new directory is marked. */
+static int check_members(struct draft *draft, bool is_new, bool force, struct error *err)
 {
     const char *problem = find_problem(draft, false);
     if (problem == NULL || refuse(draft, arena_printf(draft->arena, "The test of the target failed. %s", problem),
                                   force, err) == STATUS_OK) {
         return STATUS_OK;
+    }
+    if ((is_new || draft->unmarked) && !any_member_passes(draft)) {
+        return (int)err->code;
     }
     return error_offer(err, OPTION_SAVE_UNTESTED, "{} saves the target anyway");
 }
@@ -403,7 +417,7 @@ int create_backup_target(struct rpc_call *call, const Covey__V1__CreateBackupTar
     settings_set(&draft.keys, "format", NULL, draft.arena); /* restic would need the key already */
     draft.unmarked = settings_get(&draft.keys, "directory") != NULL;
     if (test_members(&draft, format != NULL ? format : "restic", err) != STATUS_OK ||
-        check_members(&draft, request->force, err) != STATUS_OK ||
+        check_members(&draft, true, request->force, err) != STATUS_OK ||
         complete_keys(&draft, format, request, err) != STATUS_OK ||
         check_restic(&draft, request->force, err) != STATUS_OK) {
         return (int)err->code;
@@ -454,7 +468,7 @@ static int check_change(struct draft *draft, const struct settings *before, stru
 {
     struct target_content content;
     if (test_members(draft, settings_get(&draft->keys, "format"), err) != STATUS_OK ||
-        check_members(draft, false, err) != STATUS_OK || check_restic(draft, false, err) != STATUS_OK ||
+        check_members(draft, false, false, err) != STATUS_OK || check_restic(draft, false, err) != STATUS_OK ||
         inspect(draft, &content, err) != STATUS_OK) {
         return (int)err->code;
     }

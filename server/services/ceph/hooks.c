@@ -5,6 +5,7 @@
 #include "server/cluster/members.h"
 #include "server/core/base/background_task.h"
 #include "server/model/conditions.h"
+#include "server/model/refusals.h"
 #include "server/model/storage/storage_keys.h"
 #include <unistd.h>
 
@@ -88,16 +89,17 @@ int ceph_check_evacuation(uint64_t member, struct arena *arena, struct error *er
     const struct ceph_hosts hosts = ceph__list_members(arena);
     const char *outage = answered ? ceph_judge(&state, &hosts, arena).outage : NULL;
     if (outage != NULL) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Ceph does not serve: %s; see \"covey ceph status\", or evacuate with --ignore-ceph", outage);
+        error_set(err, STATUS_FAILED_PRECONDITION, "Ceph does not serve: %s", outage);
+        error_advise(err, REMEDY(CEPH_STATUS), "see {}");
+        return error_offer(err, OPTION_IGNORE_CEPH, ", or evacuate with {}");
     }
     const char *objection = answered ? find_stop_objection(&state, member, arena) : why.text;
-    return objection == NULL
-               ? STATUS_OK
-               : error_set(err, STATUS_FAILED_PRECONDITION,
-                           "Ceph would stop serving without this host: %.800s; see \"covey ceph status\", or "
-                           "evacuate with --ignore-ceph and leave the host running",
-                           objection);
+    if (objection == NULL) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "Ceph would stop serving without this host: %.800s", objection);
+    error_advise(err, REMEDY(CEPH_STATUS), "see {}");
+    return error_offer(err, OPTION_IGNORE_CEPH, ", or evacuate with {} and leave the host running");
 }
 
 const char *ceph_maintenance_obstacle(struct arena *arena)
@@ -174,9 +176,11 @@ int ceph__check_member_removal(struct daemon *daemon, uint64_t member, bool forc
     if (!answered) {
         return error_set(err, STATUS_FAILED_PRECONDITION, "Ceph does not answer, so it may still need this member");
     }
-    return needed ? error_set(err, STATUS_FAILED_PRECONDITION,
-                              "The member runs daemons of Ceph; remove them first with \"covey ceph remove-host\"")
-                  : STATUS_OK;
+    if (!needed) {
+        return STATUS_OK;
+    }
+    error_set(err, STATUS_FAILED_PRECONDITION, "The member runs daemons of Ceph");
+    return error_hint_shell(err, "remove them first[ with \"covey ceph remove-host\"]");
 }
 
 /* ---- on any member ---- */

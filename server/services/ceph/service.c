@@ -9,6 +9,7 @@
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/cluster/noun.h"
+#include "server/model/refusals.h"
 #include "server/model/sql_values.h"
 #include "server/services/volumes/admission.h"
 #include <stdcountof.h>
@@ -217,8 +218,8 @@ static int make_plan(struct ceph_planning *in, struct error *err)
 static int plan_for_members(struct ceph_planning *in, struct error *err)
 {
     if (!daemon_clustered(the_daemon)) {
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Ceph needs a cluster of at least three hosts; see \"covey cluster form\"");
+        error_set(err, STATUS_FAILED_PRECONDITION, "Ceph needs a cluster of at least three hosts");
+        return error_advise(err, REMEDY(CLUSTER_FORM), "see {}");
     }
     if (in->change->n_add == 0 && in->change->n_remove == 0 && str_empty(in->change->remove_host) &&
         !in->change->cephfs) {

@@ -5,6 +5,7 @@
 #include "devices.h"
 #include "own.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "volumes.h"
@@ -161,7 +162,7 @@ int namesake_check(struct sql *sql, const struct disk_user *user, const struct d
         return STATUS_FAILED_PRECONDITION;
     }
     if (origin == DISK_WITHOUT_MEMBER) {
-        return error_hint(err, "choose another name, or name the volume's member with --target to share it");
+        return error_hint_shell(err, "choose another name, or name the volume's member[ with --target] to share it");
     }
     if (origin == DISK_UNCOVERED) {
         return error_hint(err, "set the device's type to none instead, or its source to that volume to share it");

@@ -2,7 +2,7 @@
 #include "rehearse_run.h"
 
 #include "covey/v1/backup_recovery.pb-c.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/members.h"
 #include "server/core/operations/warn.h"
 #include "server/model/advice.h"
@@ -162,9 +162,10 @@ static int read_completeness(struct sql *sql, void *ud, struct error *err)
         if (note->incomplete && !is_left_out_on_purpose(sql, in->run, note->missing_name)) {
             error_set(err, STATUS_FAILED_PRECONDITION,
                       "The targets that can be read have no backup of the attached volume %s", note->missing_name);
-            return error_hint(err, "to send the volume now, run \"covey backup create %s %s%s\"",
-                              in->run->request->backup_target, shell_word(note->missing_name, op_arena(in->run->op)),
-                              project_option(in->run->source_project, op_arena(in->run->op)));
+            return error_hint_shell(err, "to send the volume now, run \"covey backup create %s %s%s\"",
+                                    in->run->request->backup_target,
+                                    shell_word(note->missing_name, op_arena(in->run->op)),
+                                    project_option(in->run->source_project, op_arena(in->run->op)));
         }
     }
     return STATUS_OK;

@@ -1,7 +1,7 @@
 /* See missing_volume.h. */
 #include "missing_volume.h"
 
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/model/advice.h"
 #include "server/services/volumes/bindings.h"
 #include "server/services/volumes/devices.h"
@@ -107,7 +107,7 @@ int missing_volume_hint(const struct instance *instance, struct arena *arena, st
     struct volume_advice advice = {.instance = instance, .arena = arena};
     if (daemon_read(the_daemon, DB_LOCAL, read_advice, &advice, NULL, ERROR_IGNORED) == STATUS_OK &&
         advice.text != NULL) {
-        error_hint(err, "%s", advice.text->text);
+        error_hint_shell(err, "%s", advice.text->text);
     }
     return (int)err->code;
 }
