@@ -6,6 +6,7 @@ import { Empty, Notice, Page } from "./components/basics";
 import { DialogHost, ask } from "./components/dialog";
 import { Action, Toasts } from "./components/feedback";
 import { Guard } from "./components/guard";
+import { ActionButtons } from "./components/refusal";
 import { SharedObjects } from "./components/shared_objects";
 import { Writable } from "./components/writable";
 import { apiUrl } from "./data/api";
@@ -51,6 +52,7 @@ import { OutageScreen } from "./screens/overview/outage";
 import { OverviewScreen } from "./screens/overview/overview";
 import { ProfilesScreen } from "./screens/profiles";
 import { ProjectsScreen } from "./screens/projects";
+import { Remedies } from "./screens/remedies/remedies";
 import { RolesScreen } from "./screens/roles";
 import { SettingsScreen } from "./screens/settings";
 import { StorageScreen } from "./screens/storage/storage";
@@ -268,7 +270,9 @@ function Frame({ user }: { user: Identity }): JSX.Element {
         )}
       </main>
       <Guard what="The bar of operations">{!hasOutage && <OperationsBar />}</Guard>
-      <DialogHost />
+      <ActionButtons.Provider value={Remedies}>
+        <DialogHost />
+      </ActionButtons.Provider>
       <Toasts />
     </div>
   );

@@ -172,6 +172,13 @@ export async function act(page, scope, name, values = {}) {
   await closed(page);
 }
 
+/** Accepts a choice that the dialog offers after a refusal, and waits for success. */
+export async function accept(page, label) {
+  await field(page.locator("dialog"), label).check();
+  await fillDialog(page);
+  await closed(page);
+}
+
 /** Submits the form for the e-mail receiver "ops", with the keys of a server of alert_receivers.py. */
 export async function submitMailReceiver(page, keys) {
   await follow(page, "Alerts");

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 
 import {
+  accept,
   acceptFailedRequests,
   act,
   api,
   button,
-  closed,
   expectingFailedRequests,
   field,
   fill,
@@ -22,7 +22,14 @@ import {
   sees,
 } from "./support.js";
 
-const DISCARD = { "Data under the image's VOLUME paths": "discard" };
+async function discardData(page, values) {
+  await expectingFailedRequests(async () => {
+    await fillDialog(page, values);
+    await sees(page.locator("dialog"), "would delete the data in /state");
+  });
+  await screenshot(page, "rebuild");
+  await accept(page, "Delete that data");
+}
 
 async function rebuild(page, registry, certificate) {
   await follow(page, "Images");
@@ -34,13 +41,7 @@ async function rebuild(page, registry, certificate) {
   const labels = await field(page, "Image").getByRole("option").allInnerTexts();
   assert.deepEqual(labels.sort(), ["Choose…", "web:1", "web:2"]);
   assert.equal(await field(page, "Image").inputValue(), (await api("/instances/web")).config["volatile.base_image"]);
-  await expectingFailedRequests(async () => {
-    await fillDialog(page);
-    await sees(page.locator(".field-error"), "would delete the data in /state");
-  });
-  await screenshot(page, "rebuild");
-  await fillDialog(page, DISCARD);
-  await closed(page);
+  await discardData(page);
   await button(page, "Start").click();
   await hasStatus(page, "Running");
 }
@@ -79,5 +80,6 @@ await inBrowser(async (open) => {
   await button(page, "Launch").click();
   await hasStatus(page, "Running");
   await rebuild(page, registry, certificate);
-  await act(page, page, "New version", { "Name and tag": "web:2", ...DISCARD });
+  await button(page, "New version").click();
+  await discardData(page, { "Name and tag": "web:2" });
 });

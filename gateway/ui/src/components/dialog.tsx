@@ -2,12 +2,13 @@
 import type { ComponentChildren, ComponentType, InputHTMLAttributes, JSX } from "preact";
 import { useErrorBoundary, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 
-import { change, messageOf } from "../data/api";
+import { change, messageOf, withAmendments } from "../data/api";
 import { Store, useStore } from "../data/store";
 import { useUnsaved } from "../data/unsaved";
 import { Notice } from "./basics";
-import { notify, wroteSomething } from "./feedback";
+import { notify, refusedButton, wroteSomething } from "./feedback";
 import { useFieldError, useFormError } from "./form_errors";
+import { Choices, RefusalActions, choicesAfter } from "./refusal";
 import { useWritable } from "./writable";
 
 const current = new Store<JSX.Element | undefined>(undefined);
@@ -16,6 +17,14 @@ let opened = 0;
 export function openDialog(content: JSX.Element): void {
   current.set(<div key={++opened}>{content}</div>);
 }
+
+refusedButton.subscribe((refused) => {
+  if (refused) {
+    openDialog(
+      <Dialog title="The request has failed" button="Try again" submit={refused.run} failure={refused.failure} />,
+    );
+  }
+});
 
 export function DialogHost(): JSX.Element | null {
   useErrorBoundary((error: unknown) => {
@@ -39,15 +48,23 @@ interface DialogProps {
   incomplete?: boolean;
   /** The equivalent command line. */
   command?: string;
-  children: ComponentChildren;
+  /** Of an attempt before the dialog was opened. */
+  failure?: unknown;
+  children?: ComponentChildren;
 }
 
 export function Dialog(props: DialogProps): JSX.Element {
   const { title, submit, button = "Save", danger, wide, unsaved = false, incomplete, command, children } = props;
   const element = useRef<HTMLDialogElement>(null);
   const [busy, setBusy] = useState(false);
-  const [error, setError] = useState("");
-  const [withErrors, generalError] = useFormError(error);
+  const [failure, setFailure] = useState(props.failure);
+  const [choices, setChoices] = useState(() => choicesAfter(failure));
+  const accepted = choices.filter((choice) => choice.accepted);
+  const [withErrors, generalError] = useFormError(failure === undefined ? "" : messageOf(failure));
+  const forgetFailure = (): void => {
+    setFailure(undefined);
+    setChoices([]);
+  };
   const [leaving, setLeaving] = useState(false);
   useUnsaved(unsaved && !busy);
   const leave = (event: Event): void => {
@@ -62,17 +79,18 @@ export function Dialog(props: DialogProps): JSX.Element {
   const send = async (event: Event): Promise<void> => {
     event.preventDefault();
     setBusy(true);
-    setError("");
+    setFailure(undefined);
     setLeaving(false);
     try {
-      await submit?.();
+      await withAmendments(accepted, async () => submit?.());
       element.current?.close();
-    } catch (failure) {
+    } catch (error) {
       // A dialog can be closed while its operation continues.
       if (element.current?.open) {
-        setError(messageOf(failure));
+        setFailure(error);
+        setChoices(choicesAfter(error, choices));
       } else {
-        notify(messageOf(failure), "bad");
+        notify(messageOf(error), "bad");
       }
       setBusy(false);
     }
@@ -87,10 +105,12 @@ export function Dialog(props: DialogProps): JSX.Element {
       onCancel={leave}
       onClose={() => own.current === opened && current.set(undefined)}
     >
-      <form onSubmit={(event) => void send(event)} onInput={() => setError("")}>
+      <form onSubmit={(event) => void send(event)} onInput={forgetFailure}>
         <h2>{title}</h2>
         <div class="dialog-body">{withErrors(children)}</div>
         {generalError && <Notice>{generalError}</Notice>}
+        <Choices choices={choices} onChange={setChoices} />
+        <RefusalActions failure={failure} leave={() => element.current?.close()} />
         {leaving && (
           <Notice tone="warn">
             <span>Your changes are not saved.</span>
@@ -105,7 +125,11 @@ export function Dialog(props: DialogProps): JSX.Element {
             {submit && !busy ? "Cancel" : "Close"}
           </button>
           {submit && (
-            <button class={danger ? "danger" : "primary"} disabled={busy || incomplete} aria-busy={busy}>
+            <button
+              class={danger || accepted.length > 0 ? "danger" : "primary"}
+              disabled={busy || incomplete}
+              aria-busy={busy}
+            >
               {button}
             </button>
           )}

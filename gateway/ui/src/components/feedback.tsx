@@ -6,6 +6,7 @@ import { messageOf, serverWarnings } from "../data/api";
 import { localWrites } from "../data/resource";
 import { route } from "../data/route";
 import { Store, useStore } from "../data/store";
+import { actionsAfter, choicesAfter } from "./refusal";
 import { useWritable } from "./writable";
 
 const SUCCESS_SHOWN_MS = 4000;
@@ -56,6 +57,17 @@ export function wroteSomething(): void {
   localWrites.set(localWrites.value + 1);
 }
 
+/** The last button whose refusal has remedies. A dialog offers them. */
+export const refusedButton = new Store<{ failure: unknown; run: () => Promise<unknown> } | undefined>(undefined);
+
+function report(failure: unknown, run: () => Promise<unknown>): void {
+  if (choicesAfter(failure).length > 0 || actionsAfter(failure).length > 0) {
+    refusedButton.set({ failure, run });
+  } else {
+    notify(messageOf(failure), "bad");
+  }
+}
+
 interface ActionProps {
   run: () => Promise<unknown>;
   disabled?: boolean;
@@ -71,7 +83,7 @@ export function Action({ run, disabled, primary, children }: ActionProps): JSX.E
   }
   const start = async (): Promise<void> => {
     setBusy(true);
-    await run().catch((error: unknown) => notify(messageOf(error), "bad"));
+    await run().catch((error: unknown) => report(error, run));
     setBusy(false);
     wroteSomething();
   };

@@ -1,6 +1,6 @@
 /** Requests to the REST API, on the origin that served the page. */
 import { Store } from "./store";
-import type { Input, Operation, QueryParameter } from "./types";
+import type { Input, Operation, QueryParameter, Refusal, RequestOption } from "./types";
 
 export type Query = Partial<Record<QueryParameter, string | number>>;
 /** The caller must name the request's message, so that the compiler checks the fields. */
@@ -24,14 +24,78 @@ function reportWarnings(warnings: unknown): void {
   }
 }
 
+/** A write as its caller has made it. */
+interface Sent {
+  method: string;
+  url: string;
+  body: unknown;
+}
+
 export class ApiError extends Error {
+  /** The write that has failed. */
+  sent?: Sent;
+
   /** `status` is 0 if the server did not respond. */
   constructor(
     message: string,
     readonly status: number,
+    readonly refusal?: Refusal,
   ) {
-    super(message);
+    super(refusal?.reason ?? message);
   }
+}
+
+/** Why an operation has failed, without advice for a command line. */
+export function failureOf(operation: Pick<Operation, "err" | "refusal">): string {
+  return operation.refusal?.reason ?? operation.err;
+}
+
+/** Options that the user has accepted for a refused write. */
+export interface Amendment {
+  sent: Sent;
+  options: RequestOption[];
+}
+
+const amendments = new Set<Amendment>();
+
+/** Runs `work` again, and adds the options to the writes that were refused the last time. */
+export async function withAmendments(accepted: Amendment[], work: () => Promise<unknown>): Promise<void> {
+  accepted.forEach((one) => amendments.add(one));
+  try {
+    await work();
+  } finally {
+    accepted.forEach((one) => amendments.delete(one));
+  }
+}
+
+function isMessage(body: unknown): body is Record<string, unknown> {
+  return typeof body === "object" && body !== null && !(body instanceof Blob);
+}
+
+/** Without a body of JSON, an option becomes a query parameter, which cannot be nested. */
+export function canAmend({ body }: Sent, options: RequestOption[]): boolean {
+  return isMessage(body) || options.every(({ field }) => !field.includes("."));
+}
+
+function withField(message: unknown, [name, ...rest]: string[], value: unknown): unknown {
+  const fields = isMessage(message) ? message : {};
+  return name === undefined ? value : { ...fields, [name]: withField(fields[name], rest, value) };
+}
+
+function amend({ method, url, body }: Sent): Sent {
+  const own = [...amendments].filter(({ sent }) => sent.method === method && sent.url === url);
+  for (const option of own.flatMap(({ options }) => options)) {
+    const value = JSON.parse(option.value) as boolean | string;
+    if (isMessage(body)) {
+      body = withField(body, option.field.split("."), value);
+    } else {
+      const [path, query] = url.split("?");
+      const parameters = new URLSearchParams(query);
+      parameters.set(option.field, typeof value === "boolean" ? String(Number(value)) : value);
+      url = `${path}?${parameters.toString()}`;
+    }
+  }
+  return { method, url, body };
 }
 
 export function messageOf(error: unknown): string {
@@ -68,8 +132,8 @@ export async function request(url: string, init: RequestInit = {}): Promise<Resp
     throw new ApiError("The server does not respond", 0);
   }
   if (!response.ok) {
-    const envelope = (await response.json().catch(() => ({}))) as { error?: string };
-    throw new ApiError(envelope.error ?? `HTTP status ${response.status}`, response.status);
+    const envelope = (await response.json().catch(() => ({}))) as { error?: string; refusal?: Refusal };
+    throw new ApiError(envelope.error ?? `HTTP status ${response.status}`, response.status, envelope.refusal);
   }
   return response;
 }
@@ -116,13 +180,19 @@ export async function get<T>(url: string, timeoutMs = READ_TIMEOUT_MS): Promise<
   return (await getTagged<T>(url, timeoutMs)).value;
 }
 
-async function submit<T>(method: string, url: string, body: unknown, extra: HeaderFields = {}): Promise<[string, T]> {
+function failWrite(error: unknown, sent: Sent): never {
+  throw error instanceof ApiError ? Object.assign(error, { sent }) : error;
+}
+
+async function submit<T>(sent: Sent, extra: HeaderFields = {}): Promise<[string, T]> {
+  const { method, url, body } = amend(sent);
   const raw = body instanceof Blob;
   const headers = {
     "Content-Type": raw ? "application/octet-stream" : "application/json",
     ...Object.fromEntries(Object.entries(extra).filter(([, value]) => value)),
   };
-  const response = await request(url, { method, headers, body: raw ? body : JSON.stringify(body) });
+  const init = { method, headers, body: raw ? body : JSON.stringify(body) };
+  const response = await request(url, init).catch((error: unknown) => failWrite(error, sent));
   const envelope = (await response.json()) as { type: string; metadata: T; warnings?: string[] };
   // Forms repeat their dry run while the user types.
   if (!(body as { dry_run?: boolean } | undefined)?.dry_run) {
@@ -133,7 +203,7 @@ async function submit<T>(method: string, url: string, body: unknown, extra: Head
 
 /** Sends a POST request, and returns its result or its operation without waiting. */
 export async function post<T, Message = never>(url: string, body?: Body<Message>): Promise<T> {
-  return (await submit<T>("POST", url, body ?? {}))[1];
+  return (await submit<T>({ method: "POST", url, body: body ?? {} }))[1];
 }
 
 /** Sends a write, and waits for its operation if it starts one. Throws if either fails. */
@@ -143,7 +213,8 @@ export async function change<Message = never>(
   body?: Body<Message> | Blob,
   headers?: HeaderFields,
 ): Promise<Operation> {
-  const [type, first] = await submit<Operation>(method, url, body, headers);
+  const sent = { method, url, body };
+  const [type, first] = await submit<Operation>(sent, headers);
   let operation = first;
   while (type === "async" && operation.status_code < OPERATION_SUCCESS) {
     const response = await request(apiUrl(segments`/operations/${operation.id}/wait`, { timeout: WAIT_SLICE_S }));
@@ -153,14 +224,14 @@ export async function change<Message = never>(
     reportWarnings(operation.metadata?.operation_warnings);
   }
   if (type === "async" && operation.status_code !== OPERATION_SUCCESS) {
-    throw new ApiError(operation.err || operation.status, operation.status_code);
+    failWrite(new ApiError(operation.err || operation.status, operation.status_code, operation.refusal), sent);
   }
   return operation;
 }
 
 /** For a method that responds with a result instead of an operation. */
 export async function patch<T, Message>(url: string, body: Body<Message>): Promise<T> {
-  return (await submit<T>("PATCH", url, body))[1];
+  return (await submit<T>({ method: "PATCH", url, body }))[1];
 }
 
 /** Reads an object and writes it back changed. Fails if another client has changed it in between. */

@@ -1,5 +1,5 @@
 /** Applies one action to many objects. */
-import { forEachLimited, messageOf } from "./api";
+import { ApiError, forEachLimited, messageOf } from "./api";
 import { guardPage } from "./unsaved";
 
 const FAILURES_NAMED = 3;
@@ -18,7 +18,14 @@ export async function runBatch<T>(
   const batch = Number(targets.length > 1);
   unfinishedBatches += batch;
   await forEachLimited(targets, async (target) => {
-    await work(target).catch((error: unknown) => failures.push(`${nameOf(target)}: ${messageOf(error)}`));
+    await work(target).catch((error: unknown) => {
+      const message = `${nameOf(target)}: ${messageOf(error)}`;
+      // A remedy repeats the whole work, so it is offered only for a single object.
+      if (targets.length === 1 && error instanceof ApiError) {
+        throw Object.assign(error, { message });
+      }
+      failures.push(message);
+    });
   });
   unfinishedBatches -= batch;
   if (failures.length > 0) {

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 
 import { Card, Empty, Page, Search, Status, Table, Tabs } from "../components/basics";
 import { CancelButton, Progress } from "../components/progress";
+import { failureOf } from "../data/api";
 import {
   FINISHED_OPERATIONS_MAX,
   TIMELINE_MAX,
@@ -65,7 +66,7 @@ function Operations(): JSX.Element {
             (operation) => (
               <>
                 {operation.description}
-                <small>{operation.err}</small>
+                <small>{failureOf(operation)}</small>
               </>
             ),
           ],

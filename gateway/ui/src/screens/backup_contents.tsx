@@ -213,5 +213,9 @@ function VerifyDialog({ name }: { name: string }): JSX.Element {
 }
 
 export function VerifyButton({ name }: { name: string }): JSX.Element | null {
-  return useWritable() ? <button onClick={() => openDialog(<VerifyDialog name={name} />)}>Verify</button> : null;
+  return useWritable() ? (
+    <button type="button" onClick={() => openDialog(<VerifyDialog name={name} />)}>
+      Verify
+    </button>
+  ) : null;
 }

@@ -5,7 +5,7 @@ import { Notice } from "../../components/basics";
 import { Dialog, DialogButton } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { CancelButton, Progress } from "../../components/progress";
-import { apiUrl, post } from "../../data/api";
+import { apiUrl, failureOf, post } from "../../data/api";
 import { isRunning, operations } from "../../data/events";
 import { command } from "../../data/format";
 import { useResource } from "../../data/resource";
@@ -85,7 +85,7 @@ export function RebootNotice(): JSX.Element | null {
     );
   }
   if (last?.status === "Failure") {
-    return <Notice tone="warn">The last rolling reboot has failed: {last.err}</Notice>;
+    return <Notice tone="warn">The last rolling reboot has failed: {failureOf(last)}</Notice>;
   }
   return waiting.length > 0 ? (
     <Notice tone="info">

@@ -23,7 +23,7 @@ import { CopyButton, NEW_NAME } from "./copy";
 import { MoveButton } from "./move";
 import { setState } from "./power";
 import { withKey } from "./resources";
-import { DISCARD_FIELD, NewVersionButton } from "./version";
+import { NewVersionButton } from "./version";
 
 const EXPORT_KEPT_MS = 24 * 3600 * 1000;
 
@@ -45,7 +45,7 @@ function RebuildButton({ instance }: Props): JSX.Element {
   const suitable = images.filter((image) => image.type === type);
   const own = suitable.find(({ fingerprint }) => fingerprint === instance.config["volatile.base_image"]);
   return (
-    <AskButton<string>
+    <AskButton
       label="Rebuild"
       title={`Rebuild ${name}?`}
       danger
@@ -59,12 +59,10 @@ function RebuildButton({ instance }: Props): JSX.Element {
           initial: own?.fingerprint ?? "",
           choices: [["", "Choose…"], ...imageChoices(suitable)],
         },
-        ...(isApplication(instance) && { discard: DISCARD_FIELD }),
       }}
-      submit={({ fingerprint, discard }) =>
+      submit={({ fingerprint }) =>
         change<RebuildInstanceRequest>("POST", instanceUrl(instance, "/rebuild"), {
           source: { type: "image", fingerprint },
-          discard_data: Boolean(discard),
         })
       }
     />

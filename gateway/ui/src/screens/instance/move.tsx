@@ -97,5 +97,9 @@ function MoveDialog({ instance, target: proposed }: Props): JSX.Element {
 }
 
 export function MoveButton(props: Props): JSX.Element | null {
-  return useWritable() ? <button onClick={() => openDialog(<MoveDialog {...props} />)}>Move</button> : null;
+  return useWritable() ? (
+    <button type="button" onClick={() => openDialog(<MoveDialog {...props} />)}>
+      Move
+    </button>
+  ) : null;
 }

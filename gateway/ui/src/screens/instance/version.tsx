@@ -1,7 +1,7 @@
 /** Updates an application from a registry. */
 import type { JSX } from "preact";
 
-import { AskButton, type FieldSpec } from "../../components/dialog";
+import { AskButton } from "../../components/dialog";
 import { apiUrl, change, get } from "../../data/api";
 import { instanceUrl, isActive } from "../../data/instances";
 import { useResource } from "../../data/resource";
@@ -9,23 +9,11 @@ import type { Image, Instance, RebuildInstanceRequest } from "../../data/types";
 import { type RegistryChoice, registrySource } from "../launch/source";
 import { isBetweenRuns, setState } from "./power";
 
-export const DISCARD_FIELD: FieldSpec = {
-  label: "Data under the image's VOLUME paths",
-  hint: "This concerns only paths without an attached volume.",
-  names: ["--discard-data"],
-  choices: [
-    ["", "Refuse if there is any"],
-    ["discard", "Delete it (--discard-data)"],
-  ],
-};
-
 /** The server downloads the image and checks the request while the application is still running. */
-async function update(shown: Instance, choice: RegistryChoice & { discard: string }): Promise<void> {
+async function update(shown: Instance, choice: RegistryChoice): Promise<void> {
   const url = instanceUrl(shown, "/rebuild");
-  const discards = Boolean(choice.discard);
   const { metadata } = await change<RebuildInstanceRequest>("POST", url, {
     source: registrySource(choice),
-    discard_data: discards,
     prepare: true,
   });
   const instance = await get<Instance>(instanceUrl(shown));
@@ -39,7 +27,6 @@ async function update(shown: Instance, choice: RegistryChoice & { discard: strin
   try {
     await change<RebuildInstanceRequest>("POST", url, {
       source: { type: "image", fingerprint: metadata?.fingerprint as string },
-      discard_data: discards,
     });
   } finally {
     if (runs) {
@@ -65,7 +52,6 @@ export function NewVersionButton({ instance }: { instance: Instance }): JSX.Elem
         user: { label: "User" },
         password: { label: "Password", secret: true },
         certificate: { label: "Private certificate authority", multiline: true, initial: source?.certificate ?? "" },
-        discard: DISCARD_FIELD,
       }}
       submit={(choice) => update(instance, choice)}
     />
