@@ -184,7 +184,8 @@ def render(api: Definition) -> str:
     paths = builder.paths()
     schemas = {short_name(name): builder.component(name) for name in builder.used}  # the list grows in this loop
     error = {"type": "object", "properties": {"type": {"type": "string", "enum": ["error"]}, "error": STRING,
-                                              "error_code": {"type": "integer"}}}
+                                              "error_code": {"type": "integer"},
+                                              "refusal": {"$ref": "#/components/schemas/Refusal"}}}
     return json.dumps({
         "openapi": "3.0.3",
         "info": {"title": "covey REST API", "version": "1.0", "license": {"name": "Apache-2.0"},

@@ -26,6 +26,7 @@ class Failure(Exception):
         self.code = next(code.name for code in grpc.StatusCode if code.value[0] == status.code)
         self.text = status.message
         self.reason = info.reason
+        self.refusal = details.get("covey.v1.Refusal")
         self.field = bad.field_violations[0].field if bad else None
         self.retry_seconds = retry.retry_delay.seconds + retry.retry_delay.nanos / 1e9 if retry else None
         super().__init__(f"{self.code} {self.reason} {self.field}: {self.text}")
