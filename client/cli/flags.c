@@ -17,6 +17,7 @@ const struct flag flag_table[] = {
     {"audit-since", "since", 0, "time", "Only from this time on: an age such as 12h or 7d, a date, or RFC 3339"},
     {"audit-until", "until", 0, "time", "Only before this time"},
     {"audit-limit", "limit", 0, "count", "Number of newest records to list (default: 1000)"},
+    {"acknowledge", "acknowledge", 0, "id", "Silence this incident until it gets worse, and run no checks"},
     {"after-reboot", "after-reboot", 0, "member", "First wait until this member begins to shut down"},
     {"failure-domain", "failure-domain", 0, "name", "Assume that all members of this failure domain die"},
     {"force", "force", 'f', NULL, "Skip the command's safety checks"},

@@ -4,10 +4,11 @@
  .description = "Answers at once, also with a member down or without a quorum. With --format json or yaml, no list is "
                 "shortened. The exit status is 0 without incidents, 2 with an incident that is not acknowledged, 3 "
                 "without a leader, and 1 if the command itself fails."},
-{"doctor", "", "[<remote>:]", 0, 1, "format,details",
+{"doctor", "", "[<remote>:]", 0, 1, "format,details,acknowledge",
  "Check all members, and show each incident with its next step", run_doctor,
  .description = "Checks the members and their hosts, instances, replicas, storage pools, networks and certificates. "
-                "The exit status is 1 if there is a problem, and also while a member reboots."},
+                "The exit status is 1 if there is a problem, and also while a member reboots. An acknowledged "
+                "failover stays in the report with its lost data, but is no problem."},
 {"cluster", "", "", 0, 0, "",
  "Manage the cluster and its members", NULL},
 {"cluster list", "ls", "[<remote>:]", 0, 1, "format,columns",

@@ -68,11 +68,24 @@ async function onPhone(page) {
   await until(async () => (await api("/instances/web1")).status === "Running");
 }
 
+async function acknowledge(page) {
+  await page.setViewportSize(MANUAL_WINDOW.viewport);
+  const story = incident(page, "node3 is offline");
+  await button(story, "Acknowledge").click();
+  await story.getByText("Acknowledged", { exact: true }).waitFor();
+  await page.reload();
+  await story.getByText("Acknowledged", { exact: true }).waitFor();
+  await reveal(page, story.getByText("What was lost", { exact: true }));
+  await button(story, "Delete db-lost").waitFor();
+  await button(story, "Remove node3").waitFor();
+}
+
 await inBrowser(async (open) => {
   const page = await open(await loginLink("node1"), MANUAL_WINDOW);
   await expectingFailedRequests(async () => {
     await loseHost(page);
     await onPhone(page);
+    await acknowledge(page);
     await page.close();
   });
 });

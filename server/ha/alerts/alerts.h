@@ -60,7 +60,7 @@ void delivery_register(void); /* at startup */
 /* Has the job run soon, and retry all failed destinations. Never blocks. */
 void delivery_restart(void);
 /* Reports the result of this member's test, if it leads. `failure` is NULL after a success. A failure is a condition
- * until the next success or change of the server's keys. Never blocks. */
+ * until the next success or change of the receiver's keys. Never blocks. */
 void delivery_note_test(const struct destination *destination, const struct send_failure *failure);
 
 /* ---- outage.c ---- */

@@ -2,6 +2,7 @@
  * that fail. It runs after a change of the warnings or the configuration, and when a plan or a retry is due. */
 #include "alerts.h"
 
+#include "proto/core/fnv.h"
 #include "proto/core/speedup.h"
 #include "server/agent/system/conditions.h"
 #include "server/cluster/members.h"
@@ -23,6 +24,7 @@ enum {
 /* What one run passes to the next, within a term. */
 struct progress {
     char name[DESTINATION_BYTES_MAX];
+    uint64_t settings;     /* their hash */
     int64_t news_since_ms; /* 0 if no news wait */
     int64_t attempt_ms;    /* the earliest time for the next attempt */
     int64_t sent_id;       /* of a delivered message that may not be deleted yet */
@@ -50,7 +52,7 @@ static struct {
     size_t count;
 } tests = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
-static atomic_bool must_restart, config_changed, warnings_changed, has_receivers;
+static atomic_bool must_restart, warnings_changed, has_receivers;
 static _Atomic int64_t due_ms = INT64_MAX;
 
 struct run {
@@ -64,6 +66,16 @@ struct run {
 static int read_receivers(struct sql *sql, void *ud, struct error *err)
 {
     return receivers_read(sql, ud, err);
+}
+
+static uint64_t hash_settings(const struct receiver *receiver)
+{
+    uint64_t hash = FNV64_BASIS;
+    for (size_t i = 0; i < RECEIVER_FIELDS; i++) {
+        const char *value = receiver->values[i] != NULL ? receiver->values[i] : "";
+        hash = fnv64(hash, value, strlen(value) + 1);
+    }
+    return hash;
 }
 
 /* Makes kept.list parallel to the queues. */
@@ -81,6 +93,11 @@ static void follow_destinations(struct run *run, bool restarts)
                 list[i] = kept.list[j];
             }
         }
+        const uint64_t settings = hash_settings(destinations[i].receiver);
+        if (settings != list[i].settings && list[i].failures == 0) {
+            list[i].is_failing = false; /* only a test of other settings has failed */
+        }
+        list[i].settings = settings;
         list[i].attempt_ms = restarts ? 0 : list[i].attempt_ms;
         run->queues[i].destination = destinations[i];
         run->queues[i].waited_ms = list[i].news_since_ms != 0 ? time_mono_ms() - list[i].news_since_ms : 0;
@@ -114,10 +131,8 @@ void delivery_note_test(const struct destination *destination, const struct send
 /* A destination whose deliveries fail keeps their state. */
 static void apply_tests(void)
 {
-    const bool forgets = atomic_exchange(&config_changed, false);
     pthread_mutex_lock(&tests.lock);
     for (struct progress *one = kept.list; one < kept.list + kept.count; one++) {
-        one->is_failing = one->is_failing && !(forgets && one->failures == 0);
         for (const struct tested *test = tests.list; test < tests.list + tests.count; test++) {
             if (one->failures == 0 && str_eq(test->name, one->name)) {
                 one->is_failing = !str_empty(test->reason);
@@ -165,7 +180,7 @@ static void record_failure(const struct queue *queue, struct progress *progress,
     }
     snprintf(progress->reason, sizeof progress->reason, "%s", failure->reason);
     progress->attempt_ms = now_ms + alert_retry_ms(progress->failures, failure);
-    progress->is_failing = now_ms - progress->failing_since_ms >= limit_ms ||
+    progress->is_failing = progress->is_failing || now_ms - progress->failing_since_ms >= limit_ms ||
                            failure->retry_after_s * 1000 >= limit_ms ||
                            (created != NULL && time_unix_ns() / 1000000 - (created->seconds + 1) * 1000 >= limit_ms);
 }
@@ -303,12 +318,6 @@ void delivery_restart(void)
     atomic_store(&must_restart, true);
 }
 
-static void note_config(void)
-{
-    atomic_store(&config_changed, true);
-    delivery_restart();
-}
-
 static void note_warnings(void)
 {
     atomic_store(&warnings_changed, true);
@@ -317,8 +326,8 @@ static void note_warnings(void)
 void delivery_register(void)
 {
     static const char *const config[] = {"config", NULL}, *const warnings[] = {"warnings", "nodes", "nodes_reboots",
-                                                                               NULL};
-    static const struct table_watch watches[] = {{config, note_config}, {warnings, note_warnings}};
+                                                                               "nodes_transfers", NULL};
+    static const struct table_watch watches[] = {{config, delivery_restart}, {warnings, note_warnings}};
     static const struct scheduler_job job = {.name = "alerts", .is_due = job_is_due, .run = run_job, .settles = true};
     arena_init(&kept.arena);
     table_watch_add(&watches[0]);

@@ -190,18 +190,6 @@ static char **copy_lines(char *const *texts, size_t count, struct arena *arena)
     return copies;
 }
 
-/* An incident keeps the title under which it was first sent. */
-static char *find_subject(const Covey__V1__AlertMessage *message, const Covey__V1__Incident *incident,
-                          struct arena *arena)
-{
-    for (size_t i = 0; i < message->n_alerts; i++) {
-        if (str_eq(message->alerts[i]->incident, incident->id) && !str_empty(message->alerts[i]->subject)) {
-            return message->alerts[i]->subject;
-        }
-    }
-    return alert_subject(incident, arena);
-}
-
 static Covey__V1__Incident *copy_incident(const Covey__V1__Incident *incident, struct arena *arena)
 {
     Covey__V1__Incident *copy = arena_memdup(arena, incident, sizeof *copy);
@@ -231,7 +219,7 @@ void alert_message_add_incidents(Covey__V1__AlertMessage *message, const Covey__
     message->incidents = arena_alloc(arena, (count + 1) * sizeof(void *));
     for (size_t i = 0; i < count; i++) {
         message->incidents[i] = copy_incident(incidents[i], arena);
-        message->incidents[i]->title = find_subject(message, incidents[i], arena);
+        message->incidents[i]->title = alert_subject(incidents[i], arena);
     }
     message->n_incidents = count;
     if (count > 0) {
@@ -248,6 +236,13 @@ static const char *format_time(const Google__Protobuf__Timestamp *time, struct a
 {
     char text[TIME_TEXT_SIZE];
     return arena_strdup(arena, time_text_utc(time != NULL ? time->seconds : 0, text));
+}
+
+void alert_message_date_subject(Covey__V1__AlertMessage *message, struct arena *arena)
+{
+    const Google__Protobuf__Timestamp *time =
+        message->n_incidents > 0 ? message->created_at : message->alerts[0]->changed_at;
+    message->subject = arena_printf(arena, "%s (as of %s)", message->subject, format_time(time, arena));
 }
 
 /* The daemon keeps the C locale, so the names of days and months are those of RFC 5322. */

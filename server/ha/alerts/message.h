@@ -36,6 +36,9 @@ Covey__V1__AlertMessage *alert_message_make(const struct alert_origin *origin, C
 void alert_message_add_incidents(Covey__V1__AlertMessage *message, const Covey__V1__Incident *const *incidents,
                                  size_t count, struct arena *arena);
 
+/* For a subject that is no longer true: adds the time at which it was. */
+void alert_message_date_subject(Covey__V1__AlertMessage *message, struct arena *arena);
+
 enum { ALERT_HEADERS_MAX = 4 };
 struct alert_payload {
     const char *body;                       /* an e-mail includes its headers */

@@ -11,10 +11,12 @@
 #include "proto/core/speedup.h"
 #include "server/cluster/cluster.h"
 #include "server/cluster/members.h"
+#include "server/core/base/keys.h"
 #include "server/core/base/phase.h"
 #include "server/core/base/timestamp.h"
 #include "server/ha/health/outage_report.h"
 #include "server/ha/health/ready.h"
+#include "server/ha/incidents/reboots.h"
 #include "server/model/advice.h"
 
 #include <pthread.h>
@@ -287,6 +289,14 @@ static void recall_wait_for_space(const struct destination *destinations, size_t
     outage.has_waited = false;
 }
 
+/* After a shutdown of the cluster, the hosts may boot at any interval. */
+static int64_t outage_limit_ms(bool is_full)
+{
+    const int64_t usual_ms = speedup_shorten(OUTAGE_MS);
+    const int64_t planned_ms = !is_full && reboot_is_unfinished() ? config_int("cluster.reboot_timeout") * 1000 : 0;
+    return planned_ms > usual_ms ? planned_ms : usual_ms;
+}
+
 /* With `is_last`, the daemon is about to restart, and only a full disk is reported. */
 static void run_round(bool is_last, struct arena *arena)
 {
@@ -308,7 +318,7 @@ static void run_round(bool is_last, struct arena *arena)
     if (!is_open && now_ms - outage.ended_ms >= speedup_shorten(ALERT_FORGET_MS)) {
         outage.repeats = 0;
     }
-    const bool is_due = is_absent ? !outage.is_covered && now_ms - outage.absent_ms >= speedup_shorten(OUTAGE_MS)
+    const bool is_due = is_absent ? !outage.is_covered && now_ms - outage.absent_ms >= outage_limit_ms(is_full)
                                   : is_open && now_ms - outage.present_ms >= alert_hold_ms(outage.repeats);
     if (is_last || (is_due && now_ms >= outage.attempt_ms && daemon_phase() != DAEMON_STOPPING)) {
         send_news(destinations, count, is_absent, arena);

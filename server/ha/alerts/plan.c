@@ -36,11 +36,13 @@ struct planner {
 struct alert_condition alert_condition_of(const struct scene_condition *grouped, struct warning_identity identity,
                                           const Covey__V1__Warning *warning, struct arena *arena)
 {
+    const bool is_accepted = grouped->acknowledged || (!grouped->ended && grouped->incident->acknowledged);
     identity.current = !grouped->ended;
     return (struct alert_condition){.identity = identity,
                                     .occurrence = arena_printf(arena, "%s %" PRId64, warning->uuid, warning->count),
                                     .warning = warning,
-                                    .planned = grouped->planned,
+                                    .silenced = grouped->planned || is_accepted,
+                                    .awaits_person = grouped->awaits_person,
                                     .lost_data = grouped->lost_data,
                                     .incident = grouped->incident,
                                     .is_effect = grouped->is_effect,
@@ -106,17 +108,22 @@ static struct thread *thread_of(const struct entry *entry)
     return entry->incident->told != NULL ? entry->incident->told : entry->incident;
 }
 
+static char *id_of(const struct alert_condition *condition, struct arena *arena)
+{
+    char digest[65];
+    sha256_hex(condition->identity.key, strlen(condition->identity.key), digest);
+    return arena_strndup(arena, digest, ID_DIGITS);
+}
+
 static Covey__V1__Alert *describe(const struct entry *entry, const char *state, struct arena *arena)
 {
     const struct alert_condition *condition = entry->condition;
     const Covey__V1__Warning *warning = condition->warning;
     const struct thread *thread = thread_of(entry);
     Covey__V1__Alert *alert = arena_alloc(arena, sizeof *alert);
-    char digest[65];
     covey__v1__alert__init(alert);
-    sha256_hex(condition->identity.key, strlen(condition->identity.key), digest);
     alert->state = (char *)state;
-    alert->id = arena_strndup(arena, digest, ID_DIGITS);
+    alert->id = id_of(condition, arena);
     alert->check = warning->check;
     alert->type = warning->type;
     alert->severity = (char *)warning_severity_name(condition->identity.severity);
@@ -180,7 +187,7 @@ static bool lingers(struct planner *planner, const struct alert_condition *condi
 static bool leaves_thread(struct planner *planner, const struct entry *entry)
 {
     const struct alert_condition *condition = entry->condition;
-    return entry->record->open->effect && !condition->planned && thread_of(entry) != entry->home &&
+    return entry->record->open->effect && !condition->silenced && thread_of(entry) != entry->home &&
            passes_filter(planner, condition) && !lingers(planner, condition);
 }
 
@@ -211,7 +218,7 @@ static void weigh_entry(struct planner *planner, const struct entry *entry)
     } else if (entry->home != NULL && !is_current) {
         hold_thread(entry->home, hold_left_ms(planner, entry));
     }
-    if (condition == NULL || condition->planned || !passes_filter(planner, condition)) {
+    if (condition == NULL || condition->silenced || !passes_filter(planner, condition)) {
         return;
     }
     struct thread *outlasted =
@@ -243,9 +250,9 @@ static void pass_over(struct planner *planner, const struct entry *entry)
 static bool joins_quietly(struct planner *planner, const struct entry *entry)
 {
     const struct alert_condition *condition = entry->condition;
-    return entry->home == NULL && condition != NULL && condition->identity.current && !condition->planned &&
+    return entry->home == NULL && condition != NULL && condition->identity.current && !condition->silenced &&
            passes_filter(planner, condition) && !lingers(planner, condition) && entry->incident->told != NULL &&
-           !thread__is_worsened(entry->incident->told, condition);
+           !thread__has_news(entry->incident->told, condition);
 }
 
 static void plan_beginning(struct planner *planner, const struct entry *entry)
@@ -257,7 +264,7 @@ static void plan_beginning(struct planner *planner, const struct entry *entry)
     if (!identity->current && (record != NULL ? is_recorded(entry) : identity->changed_ns < planner->in->created_ns)) {
         return;
     }
-    if (condition->planned || (identity->current && lingers(planner, condition))) {
+    if (condition->silenced || (identity->current && lingers(planner, condition))) {
         pass_over(planner, entry);
         return;
     }
@@ -276,7 +283,8 @@ static void plan_beginning(struct planner *planner, const struct entry *entry)
     if (next.repeats > 0 && absent_ms < alert_hold_ms(next.repeats)) {
         announce(planner, entry, next.repeats, NOTE_RECURS);
     } else if (identity->current) {
-        announce(planner, entry, next.repeats, thread->told != NULL ? NOTE_WORSE : "");
+        announce(planner, entry, next.repeats,
+                 thread->told != NULL && !thread__is_recovery(condition) ? NOTE_WORSE : "");
     } else {
         add_news(planner, describe(entry, ALERT_PASSED, planner->arena), next, age_ms(planner, identity->changed_ns));
     }
@@ -330,7 +338,7 @@ static void plan_known(struct planner *planner, const struct entry *entry)
     const struct alert_record *record = entry->record;
     const bool is_back = str_eq(record->open->state, ALERT_ENDED);
     if (leaves_thread(planner, entry)) {
-        if (entry->incident->told == NULL || thread__is_worsened(entry->incident->told, condition)) {
+        if (entry->incident->told == NULL || thread__has_news(entry->incident->told, condition)) {
             announce(planner, entry, record->repeats, "");
         } else {
             const Covey__V1__Alert *alert = describe(entry, ALERT_BEGAN, planner->arena);
@@ -363,7 +371,7 @@ static void plan_entry(struct planner *planner, const struct entry *entry)
         planner->plan.next_ms = 0;
     } else if (condition == NULL || !condition->identity.current) {
         plan_end(planner, entry);
-    } else if (!condition->planned) {
+    } else if (!condition->silenced) {
         plan_known(planner, entry);
     }
 }
@@ -467,4 +475,21 @@ struct alert_plan alert_plan_make(const struct alert_input *input, struct arena 
     }
     planner.plan.has_news = planner.news_count > planner.plan.alert_count;
     return planner.plan;
+}
+
+bool alert_subject_holds(const Covey__V1__AlertMessage *message, const struct alert_input *input, struct arena *arena)
+{
+    const Covey__V1__Incident *sent = message->n_incidents > 0 ? message->incidents[0] : NULL;
+    const Covey__V1__Alert *first = message->alerts[0];
+    bool lasts = false;
+    for (size_t i = 0; i < input->condition_count && !lasts; i++) {
+        const struct alert_condition *one = &input->conditions[i];
+        if (one->identity.current && sent != NULL) {
+            lasts = str_eq(one->incident->severity, sent->severity) &&
+                    str_eq(alert_subject(one->incident, arena), sent->title);
+        } else if (one->identity.current) {
+            lasts = str_eq(id_of(one, arena), first->id);
+        }
+    }
+    return lasts == str_eq(first->state, ALERT_BEGAN);
 }

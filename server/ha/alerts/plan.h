@@ -25,8 +25,9 @@ struct alert_condition {
     struct warning_identity identity;
     const char *occurrence; /* changes when the condition begins again */
     const Covey__V1__Warning *warning;
+    bool silenced; /* it is planned or acknowledged, so only its end can be news */
     /* The rest is as in struct scene_condition. */
-    bool planned, lost_data;
+    bool lost_data, awaits_person;
     const Covey__V1__Incident *incident; /* NULL if the condition has ended long ago */
     bool is_effect, is_symptom, needs_own_fix;
     const char *advice;
@@ -78,6 +79,8 @@ struct alert_condition alert_condition_of(const struct scene_condition *grouped,
                                           const Covey__V1__Warning *warning, struct arena *arena);
 /* The result lives in `arena`, and borrows from the input. */
 struct alert_plan alert_plan_make(const struct alert_input *input, struct arena *arena);
+/* Whether the subject of a queued message is still true. */
+bool alert_subject_holds(const Covey__V1__AlertMessage *message, const struct alert_input *input, struct arena *arena);
 /* How long a condition with this many repetitions must be absent before its end is sent. */
 int64_t alert_hold_ms(int64_t repeats);
 

@@ -172,6 +172,10 @@ static int read_destination(struct sql *sql, struct update *update, size_t index
         return error_set(err, STATUS_DATA_LOSS, "Message %" PRId64 " in the table alert_queue is damaged",
                          queue->head_id);
     }
+    if (queue->head != NULL && queue->head->n_alerts > 0 &&
+        !alert_subject_holds(queue->head, &stored->input, update->arena)) {
+        alert_message_date_subject(queue->head, update->arena);
+    }
     return read_records(sql, stored, update->arena, err);
 }
 

@@ -130,24 +130,19 @@ static bool has_kind(const struct thread *thread, const char *check)
     return false;
 }
 
-/* Whether a message has named the command of the incident's first step. */
-static bool has_advised(const struct thread *thread, const Covey__V1__Incident *incident)
+bool thread__is_recovery(const struct alert_condition *condition)
 {
-    const Covey__V1__IncidentStep *step = incident->steps[0];
-    for (size_t i = 0; i < thread->open_count && step->n_actions > 0; i++) {
-        if (strstr(thread->open[i]->fix, step->actions[0]->command) != NULL) {
-            return true;
-        }
-    }
-    return false;
+    return condition->identity.kind == WARNING_AWAITS_RESTORE || condition->identity.kind == WARNING_REPLICA_STARTED;
 }
 
-bool thread__is_worsened(const struct thread *thread, const struct alert_condition *condition)
+bool thread__has_news(const struct thread *thread, const struct alert_condition *condition)
 {
     const struct warning_identity *identity = &condition->identity;
-    const Covey__V1__Incident *incident = condition->incident;
     const char *check = condition->warning->check;
-    if (identity->severity > thread->severity || identity->escalation > thread->escalation || condition->lost_data) {
+    if (thread__is_recovery(condition)) {
+        return condition->awaits_person || condition->lost_data;
+    }
+    if (identity->severity > thread->severity || identity->escalation > thread->escalation) {
         return true;
     }
     if (condition->is_effect) {
@@ -156,7 +151,5 @@ bool thread__is_worsened(const struct thread *thread, const struct alert_conditi
     if (!condition->is_symptom) {
         return true; /* a second fault of the same object, or the same fault elsewhere */
     }
-    const bool is_state = identity->kind == WARNING_OFFLINE_MEMBER || identity->kind == WARNING_AWAITS_RESTORE;
-    return !has_kind(thread, check) && (condition_kind(identity->kind)->event ||
-                                        (is_state && incident->needs_action && !has_advised(thread, incident)));
+    return identity->kind == WARNING_OFFLINE_MEMBER && !has_kind(thread, check);
 }

@@ -39,7 +39,9 @@ struct threads {
 struct threads threads__collect(const struct alert_input *input, struct arena *arena);
 /* The thread in which the incident has been sent, or NULL. */
 struct thread *threads__find_told(const struct threads *threads, const Covey__V1__Incident *incident);
-/* Whether the condition is new to a thread that has been sent, and makes its incident worse. */
-bool thread__is_worsened(const struct thread *thread, const struct alert_condition *condition);
+/* A failover or a member's return is news only if it needs a person, and never makes an incident worse. */
+bool thread__is_recovery(const struct alert_condition *condition);
+/* Whether a condition that is new to a sent thread makes the incident worse, or needs a person. */
+bool thread__has_news(const struct thread *thread, const struct alert_condition *condition);
 
 #endif

@@ -69,7 +69,7 @@ void transfer_event(const struct transfer *transfer, const char *action)
 struct turn {
     struct transfer *transfer;
     enum member_state state;
-    const struct error *why; /* of an undo */
+    const struct error *why; /* of an undo, or of a failed end */
 };
 
 /* Whether an earlier run of the operation began, or the failure that it has ended with. */
@@ -119,6 +119,24 @@ static int check_turn(struct sql *sql, void *ud, struct error *err)
                                                   turn->state == MEMBER_EVACUATED ? "restored" : "evacuated") : status;
 }
 
+/* For the incidents. A restore continues the absence that an evacuation has begun. */
+static int record_begin(struct sql *sql, const struct turn *turn, struct error *err)
+{
+    return sql_exec(sql, err,
+                    "INSERT INTO nodes_transfers (node_id, began_date, changed_date) VALUES (?1, ?2, ?2)"
+                    " ON CONFLICT (node_id) DO UPDATE SET changed_date = ?2, began_date ="
+                    " CASE WHEN ?3 OR ?1 IN (SELECT node_id FROM nodes_healed) THEN ?2 ELSE began_date END",
+                    "iii", (int64_t)turn->transfer->member, time_unix_ns(), (int64_t)(turn->state == MEMBER_EVACUATED));
+}
+
+static int write_end(struct sql *sql, void *ud, struct buf *result, struct error *err)
+{
+    const struct turn *turn = ud;
+    const int64_t member = (int64_t)turn->transfer->member;
+    return turn->why != NULL ? sql_exec(sql, err, "DELETE FROM nodes_transfers WHERE node_id = ?1", "i", member)
+                             : sql_exec(sql, err, "UPDATE nodes_transfers SET changed_date = ?2 WHERE node_id = ?1", "ii", member, time_unix_ns());
+}
+
 static int write_begin(struct sql *sql, void *ud, struct buf *result, struct error *err)
 {
     const struct turn *turn = ud;
@@ -128,6 +146,7 @@ static int write_begin(struct sql *sql, void *ud, struct buf *result, struct err
         return status;
     }
     status = check_turn(sql, ud, err);
+    status = status == STATUS_OK ? record_begin(sql, turn, err) : status;
     status = status == STATUS_OK ? unattended_unmark(sql, turn->transfer->member, err) : status;
     status = status == STATUS_OK ? member_unmark_failed_over(sql, turn->transfer->member, err) : status;
     status = status == STATUS_OK ? sql_exec(sql, err, "UPDATE nodes SET state = ?2 WHERE id = ?1", "ii", (int64_t)turn->transfer->member, (int64_t)turn->state) : status;
@@ -168,6 +187,10 @@ int transfer_end(struct transfer *transfer, int status, struct error *err)
     stop_order_forget_outages(transfer->op);
     if (status != STATUS_OK && relocation_resumes_after(err)) {
         return status;
+    }
+    if (transfer->member != 0) { /* a rebalance has none. Without this write, the effects are only reported sooner. */
+        struct turn turn = {.transfer = transfer, .why = status == STATUS_OK || op_cancelled(transfer->op) ? NULL : err};
+        (void)daemon_write(the_daemon, NULL, write_end, &turn, NULL, NULL, NULL, ERROR_IGNORED);
     }
     const int published = outcomes_publish(&transfer->outcomes, transfer->op, status == STATUS_OK ? err : ERROR_IGNORED);
     return status == STATUS_OK ? published : status;

@@ -59,7 +59,8 @@ static int check_lone_volumes(struct sql *sql, struct findings *findings, struct
     return sql_done(row, err);
 }
 
-/* A warning about lost writes lasts as long as its copy. Any other ends when the copy's member is back in service. */
+/* A warning about lost writes names its newest copy for as long as that exists, also once it is acknowledged. Any other
+ * ends when the copy's member is back in service. */
 int check_lost_copies(struct sql *sql, struct findings *findings, struct error *err)
 {
     struct arena *arena = findings->arena;
@@ -72,8 +73,9 @@ int check_lost_copies(struct sql *sql, struct findings *findings, struct error *
         "i.id), i.id IN (SELECT lost_id FROM instances_lost_places WHERE is_older)"
         " FROM instances_config c JOIN instances i ON i.id = c.instance_id JOIN projects p ON p.id = i.project_id"
         " JOIN nodes n ON n.id = i.node_id WHERE c.key = ?1 AND i.phase = 0 AND n.state = ?2 AND n.online"
-        " AND i.id NOT IN (SELECT l.instance_id FROM warnings_lost_copies l JOIN warnings w ON w.id = l.warning_id)",
-        "si", QUOTA_LEFT, (int64_t)MEMBER_CREATED);
+        " AND i.id NOT IN (SELECT max(l.instance_id) FROM warnings_lost_copies l"
+        " JOIN warnings w ON w.id = l.warning_id WHERE w.status <> ?3 GROUP BY w.id)",
+        "sii", QUOTA_LEFT, (int64_t)MEMBER_CREATED, (int64_t)WARNING_RESOLVED);
     while (sql_next(row)) {
         const char *volumes = sql_text(row, 3);
         const char *cause = "The failure of its member has left this old copy of an instance behind. It may have data "

@@ -54,7 +54,7 @@ static const char *make_title(const struct story *story)
     } else if (story->planned_until_ns != 0 && member->evacuated && !member->failed_over && !member->restores_at_boot) {
         state = "is evacuated for maintenance";
     } else if (story->planned_until_ns != 0) {
-        state = "is back after a reboot";
+        state = member->returned_ns >= member->left_ns ? "is back after a reboot" : "is returning to service";
     } else if (story->parts[0]->condition->kind == WARNING_REPLICA_STARTED) {
         state = "could not run instances, which have failed over";
     } else if (is_silent(story) && member->online) {
@@ -149,6 +149,9 @@ static void tell_return(struct story *story)
     } else if (member->being_evacuated && is_back) { /* a restore would be refused */
         story__add_next(story, advise(arena, "covey is still evacuating %s.", member->name));
     } else if (awaits != NULL || member->evacuated || member->failed_over || member->moved.count > 0) {
+        if (awaits != NULL) {
+            awaits->condition->awaits_person = true;
+        }
         story__add_step(
             story, awaits != NULL ? awaits : story->parts[0],
             advise(arena, "When %s is %s, run %p.", member->name, is_back ? "ready for instances" : "back", restore));

@@ -116,6 +116,30 @@ static int compare_parts(const void *a, const void *b)
 
 /* ---- the report ---- */
 
+/* An acknowledgement also covers what follows later without making the incident worse: effects that are no more severe
+ * than what was acknowledged, and the wait for an automatic restore. */
+static void apply_acknowledgements(const struct story *story)
+{
+    int accepted = -1; /* the highest severity */
+    bool has_any = false, is_covered = true, is_closed = true;
+    for (size_t i = 0; i < story->count; i++) {
+        const struct scene_condition *one = story->parts[i]->condition;
+        const int severity = (int)warning_severity_of_name(one->problem->severity);
+        has_any = has_any || one->acknowledged;
+        is_closed = is_closed && one->closed;
+        accepted = one->acknowledged && !one->closed && severity > accepted ? severity : accepted;
+    }
+    for (size_t i = 0; i < story->count; i++) {
+        const struct scene_condition *one = story->parts[i]->condition;
+        const bool only_follows = one->is_effect && !one->needs_own_fix && one->problem->escalation == 0 &&
+                                  (int)warning_severity_of_name(one->problem->severity) <= accepted;
+        const bool is_recovery = one->kind == WARNING_AWAITS_RESTORE && !one->awaits_person;
+        is_covered = is_covered && (one->acknowledged || only_follows || is_recovery);
+    }
+    story->incident->acknowledged = has_any && is_covered;
+    story->incident->closed = is_closed;
+}
+
 static int compare_incidents(const void *a, const void *b)
 {
     const Covey__V1__Incident *x = *(const Covey__V1__Incident *const *)a, *y = *(const Covey__V1__Incident *const *)b;
@@ -150,6 +174,7 @@ static Covey__V1__IncidentReport *write_report(const struct grouping *grouping, 
             story.planned_until_ns = grouping->absences[story.member - scene->members].planned_until_ns;
         }
         story__write(&story);
+        apply_acknowledgements(&story);
         if (story.planned_until_ns != 0) {
             report->planned[report->n_planned++] = story.incident;
         } else {
@@ -186,7 +211,7 @@ Covey__V1__IncidentReport *incidents_make(struct scene *scene)
     causes__make_keys(&grouping);
     for (size_t i = 0; i < count; i++) {
         follow_cause(&grouping.parts[i]);
-        if (!scene->conditions[i].ended) {
+        if (!scene->conditions[i].ended || (scene->conditions[i].closed && grouping.parts[i].key != NULL)) {
             current[current_count++] = &grouping.parts[i];
         }
     }

@@ -28,12 +28,13 @@ struct scene_member {
     bool suspended;                     /* see server/cluster/failover_suspension.h */
     int64_t seen_ns;                    /* while it is offline, when it was last heard */
     int64_t shutdown_ns, returned_ns;   /* of the last shutdown that it has announced */
+    int64_t left_ns, transferred_ns;    /* began_date and changed_date of its row in nodes_transfers */
     int64_t blocked_ns;                 /* since when it waits for the upgrade of other members, or 0 */
     bool failed_over, restores_at_boot; /* the marks of server/cluster/failover_mark.h */
     bool failing_over, being_restored;  /* such an operation is running */
     bool being_evacuated;               /* likewise */
     bool has_reboot_turn;               /* a rolling reboot will restore it */
-    /* These are loaded only for a member that is offline, evacuated or marked. */
+    /* These are loaded only for a member that is offline, evacuated, marked or being restored. */
     struct name_list moved;         /* its instances that are on other members now */
     struct name_list replicated;    /* those on it that have a replica elsewhere, */
     struct name_list shared;        /* that are on shared storage, */
@@ -51,6 +52,7 @@ struct scene_condition {
     int64_t began_ns, ended_ns;
     bool ended; /* it joins no incident, but `planned` is set */
     bool acknowledged;
+    bool closed;    /* an acknowledged failover that is not resolved: it has ended, but stays in its incident */
     bool lost_data; /* of a failover */
     /* These describe the instance that is its culprit, or else its object. Each text may be NULL. */
     const char *home;                 /* the member */
@@ -66,6 +68,7 @@ struct scene_condition {
     bool is_effect;     /* of another condition, or of an absence */
     bool is_symptom;    /* no effect, but one of many signs of one cause, such as the state of an absent member */
     bool needs_own_fix; /* an effect that lasts when its cause is removed */
+    bool awaits_person; /* its member is back, and covey will not restore it */
     const char *advice; /* its fix, as far as that fits the incident */
 
     /* incidents_recall() sets these for an effect whose cause has ended. */

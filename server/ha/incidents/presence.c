@@ -7,7 +7,8 @@
 
 enum {
     TRAFFIC_S = 180,           /* in which the checks find what an absence does to networks and to Ceph */
-    SETTLE_MS = 120000,        /* after a reboot, until the instances are back and the checks have seen that */
+    SETTLE_MS = 120000,        /* after a reboot or a restore, until the instances are back and checks see that */
+    TRANSFER_S = 3600,         /* for an evacuation or a restore, unless a reboot may take longer */
     SERVICE_MS = 90000,        /* from the start of a moved instance until its service must answer */
     SERVICE_NOTICE_MS = 30000, /* from the end of that service until its instance has started again */
 };
@@ -56,6 +57,23 @@ static int64_t reboot_end_ns(const struct scene *scene, const struct scene_membe
                                   : settled_ns;
 }
 
+/* Likewise for an evacuation or a restore that has not failed, and for the maintenance between them. */
+static int64_t maintenance_end_ns(const struct scene *scene, const struct scene_member *member)
+{
+    if (scene->reboot_timeout_s == 0 || !member->online || member->failed_over || member->transferred_ns == 0 ||
+        member->transferred_ns > scene->now_ns + EARLY_S * NS_PER_S) {
+        return 0;
+    }
+    if (member->being_evacuated || member->being_restored) {
+        return member->transferred_ns + later(TRANSFER_S, scene->reboot_timeout_s) * NS_PER_S;
+    }
+    if (member->restores_at_boot) {
+        return 0; /* it is a part of a reboot */
+    }
+    return member->transferred_ns +
+           (member->evacuated ? scene->reboot_timeout_s * NS_PER_S : speedup_shorten(SETTLE_MS) * NS_PER_MS);
+}
+
 static struct absence *find_absence(const struct grouping *grouping, const char *location)
 {
     for (size_t i = 0; !str_empty(location) && i < grouping->scene->member_count; i++) {
@@ -80,7 +98,7 @@ static void note_absent_since(struct absence *absence, int64_t since_ns)
     absence->latest_ns = later(absence->latest_ns, since_ns);
 }
 
-/* An evacuation by an administrator gets as much time as a reboot. */
+/* An evacuation by an administrator gets as much time as a reboot, and that again after each reboot. */
 static void note_evacuated(const struct scene *scene, struct absence *absence, int64_t since_ns)
 {
     const struct scene_member *member = absence->member;
@@ -105,6 +123,12 @@ static struct absence read_absence(const struct scene *scene, const struct scene
         if (member->returned_ns == 0 && member->shutdown_ns != 0) {
             note_absent_since(&absence, member->shutdown_ns);
         }
+    }
+    const int64_t maintenance_ns = maintenance_end_ns(scene, member);
+    if (maintenance_ns > scene->now_ns) {
+        note_absent_since(&absence, member->left_ns);
+        absence.latest_ns = scene->now_ns;
+        absence.planned_until_ns = later(absence.planned_until_ns, maintenance_ns);
     }
     absence.until_ns = absence.since_ns != 0 ? INT64_MAX : 0;
     return absence;
@@ -180,8 +204,8 @@ static bool has_moved(const struct scene_member *member, const char *url, struct
     return false;
 }
 
-/* For a service that does not answer. It is down with its member, and needs some time after a move or a boot. A
- * service that stays dead in a running instance is a fault of its own. */
+/* For a service that does not answer. It is down with its member, and needs some time after a move or a boot, or until
+ * all instances have moved. A service that stays dead in a running instance is a fault of its own. */
 static const struct absence *explain_service(const struct grouping *grouping, const struct part *part)
 {
     const struct scene *scene = grouping->scene;
@@ -194,7 +218,7 @@ static const struct absence *explain_service(const struct grouping *grouping, co
     for (const struct absence *one = grouping->absences; one < grouping->absences + scene->member_count; one++) {
         if (may_explain(grouping, one, part) && is_newer(grouping, one, part) &&
             (one == home || has_moved(one->member, part->place.instance, scene->arena)) &&
-            is_within(grouping, part, due_ns)) {
+            (one->member->being_evacuated || one->member->being_restored || is_within(grouping, part, due_ns))) {
             return one;
         }
     }

@@ -84,17 +84,25 @@ static int report(bool returned, struct error *err)
 void reboot_announce(void)
 {
     struct error err = ERROR_INIT;
-    if (!daemon_clustered(the_daemon) || cluster_of_one() ||
-        (daemon_leader_id(the_daemon) == 0 && attach_known_leader() == 0)) {
+    if (!daemon_clustered(the_daemon) || cluster_of_one()) {
         return;
     }
+    const bool has_leader = daemon_leader_id(the_daemon) != 0 || attach_known_leader() != 0;
     pthread_mutex_lock(&order.lock);
     order.shutting_down = true;
     if (local_state_set(the_daemon->local, ANNOUNCED_KEY, "true", &err) != STATUS_OK ||
-        report(false, &err) != STATUS_OK) {
+        (has_leader && report(false, &err) != STATUS_OK)) {
         log_warn("shutdown.announce", "text=\"this shutdown will count as a failure\" error=\"%s\"", err.text);
     }
     pthread_mutex_unlock(&order.lock);
+}
+
+bool reboot_is_unfinished(void)
+{
+    char *announced = local_state_get(the_daemon->local, ANNOUNCED_KEY);
+    const bool is_unfinished = announced != NULL;
+    free(announced);
+    return is_unfinished;
 }
 
 static int64_t report_return(void *ud)
@@ -111,11 +119,9 @@ static int64_t report_return(void *ud)
 static void begin_serving(struct daemon *daemon)
 {
     static struct background_task task = {.name = "reboot-return", .run = report_return};
-    char *announced = local_state_get(daemon->local, ANNOUNCED_KEY);
-    if (announced != NULL) {
+    if (reboot_is_unfinished()) {
         (void)background_task_request(&task); /* the next start tries again */
     }
-    free(announced);
 }
 
 static void bind_methods(struct daemon *daemon)

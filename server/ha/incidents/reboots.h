@@ -8,6 +8,8 @@
 /* Call in a shutdown that stops the instances, before the evacuation. Blocks for a few seconds at most, and logs a
  * failure. */
 void reboot_announce(void);
+/* Whether this host has shut down cleanly, and no leader has learned of its return yet. */
+bool reboot_is_unfinished(void);
 
 enum { REBOOT_BETWEEN_HOSTS = 0 }; /* the stored phase of a rolling reboot in which no host has its turn */
 

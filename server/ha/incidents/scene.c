@@ -179,8 +179,9 @@ static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *memb
 #define RUNS(type) "EXISTS (SELECT 1 FROM operations o WHERE o.node_id = n.id AND o.type = " type " AND o.status = ?4)"
 #define OPERATIONS RUNS("?2") ", " RUNS("?3") ", " RUNS("?5")
 #define SELECT_MEMBERS                                                                                                 \
-    "SELECT n.id, n.name, n.online, n.state, n.heartbeat, " OPERATIONS ", r.began_date, r.returned_date"               \
-    " FROM nodes n LEFT JOIN nodes_reboots r ON r.node_id = n.id WHERE n.state <> ?1"
+    "SELECT n.id, n.name, n.online, n.state, n.heartbeat, " OPERATIONS ", r.began_date, r.returned_date,"              \
+    " t.began_date, t.changed_date FROM nodes n LEFT JOIN nodes_reboots r ON r.node_id = n.id"                         \
+    " LEFT JOIN nodes_transfers t ON t.node_id = n.id WHERE n.state <> ?1"
 
 static int read_members(struct sql *sql, struct scene *scene, struct error *err)
 {
@@ -205,11 +206,14 @@ static int read_members(struct sql *sql, struct scene *scene, struct error *err)
                                         .has_reboot_turn = id == rebooted,
                                         .blocked_ns = upgrade_blocked_since_ns(id),
                                         .shutdown_ns = sql_int(row, 8),
-                                        .returned_ns = sql_int(row, 9)};
+                                        .returned_ns = sql_int(row, 9),
+                                        .left_ns = sql_int(row, 10),
+                                        .transferred_ns = sql_int(row, 11)};
         if (member_has_failover_mark(sql, id, &member->failed_over, err) != STATUS_OK ||
             member_is_suspended(sql, id, &member->suspended, err) != STATUS_OK ||
             member_has_shutdown_mark(sql, id, &member->restores_at_boot, err) != STATUS_OK ||
-            ((!member->online || member->evacuated || member->failed_over || member->restores_at_boot) &&
+            ((!member->online || member->evacuated || member->failed_over || member->restores_at_boot ||
+              member->being_restored) &&
              read_holdings(sql, id, member, scene->arena, err) != STATUS_OK)) {
             sql_done(row, ERROR_IGNORED);
             return (int)err->code;
@@ -358,7 +362,10 @@ int scene_read(struct sql *sql, struct scene *scene, struct warning_query *warni
                                      .ended = !identity->current,
                                      .acknowledged = str_eq(warning->status, warning_status_name(WARNING_ACKNOWLEDGED)),
                                      .kind = identity->kind};
-        if (scene_condition_is_recent(scene, condition) &&
+        /* Without its member, a failover has no copies, and nothing would resolve it. */
+        condition->closed =
+            condition->acknowledged && identity->kind == WARNING_REPLICA_STARTED && !str_empty(warning->location);
+        if ((condition->closed || scene_condition_is_recent(scene, condition)) &&
             (read_object(sql, scene, condition, err) != STATUS_OK ||
              (identity->kind == WARNING_REPLICA_STARTED && read_loss(sql, condition, err) != STATUS_OK))) {
             return (int)err->code;
@@ -405,7 +412,8 @@ static const struct scene_condition *find_warning(const struct scene *scene, con
 
 void scene_set_problems(struct scene *scene, Covey__V1__Problem **problems, size_t count)
 {
-    struct scene_condition *conditions = arena_alloc(scene->arena, (count + 1) * sizeof *conditions);
+    struct scene_condition *conditions =
+        arena_alloc(scene->arena, (count + scene->condition_count + 1) * sizeof *conditions);
     if (scene->condition_count > 0) {
         qsort(scene->conditions, scene->condition_count, sizeof *scene->conditions, compare_conditions);
     }
@@ -417,6 +425,11 @@ void scene_set_problems(struct scene *scene, Covey__V1__Problem **problems, size
             conditions[i].lost_data = condition_kind_of_check(problems[i]->check) == WARNING_REPLICA_STARTED;
         }
         conditions[i].problem = problems[i];
+    }
+    for (size_t i = 0; i < scene->condition_count; i++) {
+        if (scene->conditions[i].closed) {
+            conditions[count++] = scene->conditions[i];
+        }
     }
     scene->conditions = conditions;
     scene->condition_count = count;

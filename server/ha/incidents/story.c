@@ -307,14 +307,12 @@ static void summarize(struct story *story)
     incident->check = root->condition->problem->check;
     incident->cause_url = root->cause_url != NULL ? (char *)root->cause_url : root->condition->problem->cause_url;
     incident->entity_url = root->condition->problem->entity_url;
-    incident->acknowledged = true;
     incident->problems = arena_alloc(arena, story->count * sizeof(void *));
     incident->warnings = arena_alloc(arena, story->count * sizeof(void *));
     for (size_t i = 0; i < story->count; i++) {
         const struct scene_condition *condition = story->parts[i]->condition;
         const enum warning_severity own = warning_severity_of_name(condition->problem->severity);
         severity = own > severity ? own : severity;
-        incident->acknowledged = incident->acknowledged && condition->acknowledged;
         incident->problems[incident->n_problems++] = condition->problem;
         if (condition->warning != NULL) {
             incident->warnings[incident->n_warnings++] = (char *)condition->warning;

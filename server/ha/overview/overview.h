@@ -50,6 +50,9 @@ Api_Overview_GetStatusLink links__create;
 int links__verify(const char *secret, struct caller *creator, struct arena *arena, struct error *err);
 int links__refuse(struct error *err);
 
+/* ---- acknowledge.c ---- */
+Api_Overview_AcknowledgeIncident acknowledge__incident;
+
 /* ---- leader.c ---- */
 Internal_OverviewParts_SurveyCluster leader__survey;
 Internal_OverviewParts_ExplainProblems leader__explain;

@@ -93,7 +93,7 @@ static int get_incident_report(struct rpc_call *call, const Covey__V1__GetIncide
     }
     found.problems = problems.list;
     found.n_problems = problems.count;
-    if (problems.count > 0) {
+    if (problems.count > 0 || daemon_clustered(the_daemon)) { /* only the leader knows the closed failovers */
         struct glances glances = glances__take(false, problems.arena);
         const struct leader_question question = {.method = "ExplainProblems", .request = &found.base};
         if (glances__call_leader(&glances, &question, &report, ERROR_IGNORED) == STATUS_OK) {
@@ -459,6 +459,7 @@ static void bind_methods(struct daemon *daemon)
     static const struct rpc_binding bindings[] = {
         RPC_METHOD(Api_Overview, GetClusterStatus, get_cluster_status),
         RPC_METHOD(Api_Overview, GetIncidentReport, get_incident_report),
+        RPC_METHOD(Api_Overview, AcknowledgeIncident, acknowledge__incident),
         RPC_METHOD(Api_Overview, GetStatusLink, links__create),
         RPC_METHOD(Api_Overview, GetLinkedStatus, get_linked_status),
     };

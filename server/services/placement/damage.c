@@ -29,5 +29,5 @@ int placement_check_damage(struct sql *sql, uint64_t member, int64_t pool, struc
     error_because(err, CAUSE_NO_PLACEMENT, STATUS_FAILED_PRECONDITION,
                   "Storage pool \"%s\" has lost data on that host, and takes no new instances", name);
     return error_hint_shell(
-        err, ". An administrator can follow \"covey doctor\", or accept the risk with \"covey warning ack\"");
+        err, ". An administrator can follow \"covey doctor\", or accept the risk with \"covey doctor --acknowledge\"");
 }

@@ -44,6 +44,7 @@ NOUNS = {
     "certificates": ("CERTIFICATE", None, "0" * 64),
     "logins": ("LOGIN", None, ABSENT_UUID),
     "warnings": ("WARNING", ABSENT_UUID.replace("0", "1"), ABSENT_UUID),
+    "incidents": ("WARNING", None, ABSENT_UUID),  # an incident is a group of warnings
     "operations": ("OPERATION", None, ABSENT_UUID),
     "backup-targets": ("BACKUP_TARGET", "one", "absent"),
     "alert-receivers": ("ALERT_RECEIVER", None, "absent"),

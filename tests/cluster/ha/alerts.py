@@ -236,6 +236,34 @@ def alerts_wait_for_a_failing_receiver():
     assert member.covey("config", "get", "alerts.receiver.hook.token").stdout == "new\n"
 
 
+@test(240)
+def alerts_are_true_when_they_arrive():
+    member, web = single_server(), WebReceiver()
+
+    def subjects(path, text):
+        return [one["subject"] for one in web.messages(path) if text in one["subject"]]
+    web.respond = lambda request: 200 if request.path == "/good" else 503
+    add(member, "good", web.keys("webhook", "/good"))
+    add(member, "bad", web.keys("webhook", "/bad"))
+    fails(member, "503", "alert", "test", "bad")
+    wait_until(lambda: receiver(member, "bad")["problem"], SECONDS, "the failure")
+    member.covey("config", "set", "user.unrelated=1")
+    report(member, KIND_DEVICE, "c1", "It passes while its message waits")
+    wait_until(lambda: states(web, "/good", "device"), SECONDS, "its beginning")
+    report(member, KIND_DEVICE, "c1", "")
+    wait_until(lambda: "ended" in states(web, "/good", "device"), SECONDS, "its end")
+    began, = web.alerts("/good", "alerts")
+    assert (began["state"], began["note"]) == ("began", ""), began
+
+    web.respond = lambda request: 200
+    member.covey("alert", "test", "bad")
+    wait_until(lambda: states(web, "/bad", "device") == ["began", "ended"], SECONDS, "the queued messages")
+    late, end = subjects("/bad", "Device")
+    assert late.startswith(subjects("/good", "Device")[0] + " (as of ") and "as of" not in end, (late, end)
+    wait_until(lambda: states(web, "/good", "alerts") == ["began", "ended"], SECONDS, "the end of the failure")
+    assert not subjects("/good", "as of"), web.messages("/good")
+
+
 @test(400, cost="long")
 def alerts_of_a_full_queue_are_not_lost():
     member, web = single_server(), WebReceiver()

@@ -104,6 +104,45 @@ def incident_of_a_dead_host_ends_by_its_advice():
     dead.covey("stop", "--all", "--force")
 
 
+@test(600, cost="long")
+def incident_keeps_its_lost_data_when_it_is_acknowledged():
+    needs_covey("LXD has no incidents")
+    cluster, web = replicated.start_cluster(replicated.HEALING), WebReceiver()
+    asked, dead = cluster.leader(), cluster.followers()[0]
+    replicated.create(dead, "db", count=1)
+    dead.covey("start", "--all")
+    dead.covey("replica", "update", "db")
+    replicated.settle(dead)
+    add_receiver(asked, web, "moderate")
+    dead.kill()
+    wait_until(lambda: web.alerts("/hook", "failover"), 2 * SECONDS, "the alert")
+
+    def expect_loss():
+        incident, = (one for one in serious(asked.rest.get("/1.0/incidents")) if one["lost"])
+        text = printed(asked, "doctor")
+        assert incident["acknowledged"] and "Lost: " in text and "covey file pull db-lost/" in text, incident
+        assert {"delete", "file pull"} <= {one["command"] for step in incident["steps"]
+                                           for one in step.get("actions", [])}, incident
+        return incident
+    replicated.fails(asked, "Incident not found", "doctor", "--acknowledge", "0" * 16)
+    incident, = serious(status(asked))
+    assert f"  Acknowledge: covey doctor --acknowledge {incident['id']}\n" in printed(asked, "doctor")
+    next(one for one in cluster.running() if one is not asked).covey("doctor", "--acknowledge", incident["id"])
+    assert not expect_loss().get("closed") and all(one["acknowledged"] for one in serious(status(asked)))
+
+    dead.start()
+    cluster.wait_online()
+    asked.covey("cluster", "restore", dead.name, "--force")
+    wait_until(lambda: web.alerts("/hook", "member")[-1]["state"] == "ended", SECONDS, "the alert about the end")
+    assert expect_loss()["closed"] and not replicated.problems(asked, "failover")
+    assert not [one for message in web.messages("/hook") for one in message["alerts"] if "worse" in one["note"]]
+    report = asked.covey("doctor", "--format", "json", check=False)
+    assert report.returncode == (len(json.loads(report.stdout)["incidents"]) > 1), report
+    asked.covey("delete", "db-lost")
+    await_status(asked, "the end of the report", lambda shown: not serious(shown))
+    dead.covey("stop", "--all", "--force")
+
+
 @test(300, cost="long")
 def incident_of_a_dead_host_names_its_volumes():
     needs_covey("LXD has no incidents")

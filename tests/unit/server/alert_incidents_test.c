@@ -27,6 +27,8 @@ static struct world {
     struct alert_input input;
     Covey__V1__AlertMessage *messages[MESSAGES_MAX];
     size_t message_count;
+    int64_t restore_delay_s;
+    bool last_subject_holds;
     size_t most_incidents;               /* at one time */
     const Covey__V1__Incident *incident; /* the first one of the last report that had any */
 } world;
@@ -175,7 +177,8 @@ static void pass(int64_t seconds)
             .clustered = true,
             .has_details = true,
             .now_ns = world.input.now_ns,
-            .reboot_timeout_s = 600};
+            .reboot_timeout_s = 600,
+            .restore_delay_s = world.restore_delay_s};
         const Covey__V1__IncidentReport *report = incidents_make(&scene);
         incidents_recall(&scene);
         world.most_incidents = report->n_incidents > world.most_incidents ? report->n_incidents : world.most_incidents;
@@ -186,8 +189,11 @@ static void pass(int64_t seconds)
         world.input.conditions = conditions;
         world.input.condition_count = world.count;
         const struct alert_plan plan = alert_plan_make(&world.input, &world.arena);
-        world.input.conditions = NULL;
         store(&plan);
+        world.last_subject_holds =
+            world.message_count > 0 &&
+            alert_subject_holds(world.messages[world.message_count - 1], &world.input, &world.arena);
+        world.input.conditions = NULL;
         world.input.now_ns += STEP_S * NS_PER_S;
         world.input.waited_ms = plan.has_news ? world.input.waited_ms + INT64_C(1000) * STEP_S : 0;
     }
@@ -396,16 +402,119 @@ static void lost_data_and_a_second_failure_are_sent(void **state)
     expect_messages("HHHE", "node2 is offline");
 }
 
-static void unannounced_restore_is_sent(void **state)
+static void fail_over_and_return(void)
 {
     take_node2_away();
     begin(WARNING_OFFLINE_MEMBER, "node2", NODE2, "");
+    begin(WARNING_INSTANCE_STRANDED, "node2", instance(0), "");
     pass(5 * MINUTE);
-    node2->online = node2->evacuated = node2->failed_over = true;
+    node2->evacuated = node2->failed_over = true;
+    begin(WARNING_REPLICA_STARTED, "node2", instance(1), "");
+    pass(5 * MINUTE);
+    assert_true(world.last_subject_holds);
+    node2->online = true;
     end(WARNING_OFFLINE_MEMBER);
     begin(WARNING_AWAITS_RESTORE, "node2", NODE2, "");
-    pass(30 * MINUTE);
-    expect_messages("HM", "node2 is offline");
+    pass(STEP_S);
+    assert_false(world.last_subject_holds);
+    pass(4 * MINUTE);
+}
+
+static void return_is_sent_only_if_it_needs_a_person(void **state)
+{
+    world.restore_delay_s = 300;
+    fail_over_and_return();
+    expect_messages("H", "node2 is offline");
+
+    start_over();
+    fail_over_and_return();
+    expect_messages("HH", NULL);
+    assert_string_equal(world.messages[1]->subject, "[shop] High: node2 is back, and has not been restored");
+    for (size_t i = 0; i < world.messages[1]->n_alerts; i++) {
+        assert_string_equal(world.messages[1]->alerts[i]->note, "");
+    }
+    end(0);
+    pass(5 * MINUTE);
+    assert_string_equal(world.messages[2]->subject, "[shop] Ended: node2 is offline");
+    assert_true(world.last_subject_holds);
+}
+
+/* The checks learn of each change of the member's state a moment later. Returns when the restore has just ended. */
+static void maintain_node2(void)
+{
+    node2->evacuated = node2->being_evacuated = true;
+    node2->left_ns = node2->transferred_ns = world.input.now_ns;
+    begin(WARNING_REPLICAS_MISSING, "", instance(MANY), NODE2);
+    begin(WARNING_BACKEND, "", NETWORK, instance(0))->home = "node2";
+    pass(20 * MINUTE);
+    end(WARNING_BACKEND);
+    node2->being_evacuated = false;
+    node2->transferred_ns = world.input.now_ns;
+    pass(STEP_S);
+    begin(WARNING_AWAITS_RESTORE, "node2", NODE2, "");
+    begin(WARNING_INSTANCE_STRANDED, "node2", instance(1), "");
+    pass(5 * MINUTE);
+    node2->evacuated = false;
+    node2->being_restored = true;
+    node2->transferred_ns = world.input.now_ns;
+    pass(STEP_S);
+    end(WARNING_AWAITS_RESTORE);
+    end(WARNING_INSTANCE_STRANDED);
+    pass(20 * MINUTE);
+    node2->being_restored = false;
+    node2->transferred_ns = world.input.now_ns;
+}
+
+static void maintenance_is_sent_only_if_it_goes_wrong(void **state)
+{
+    maintain_node2();
+    pass(MINUTE);
+    end(0);
+    pass(20 * MINUTE);
+    expect_messages("", NULL);
+
+    start_over();
+    maintain_node2();
+    pass(5 * MINUTE); /* the replica stays missing */
+    assert_int_equal(world.message_count, 1);
+
+    start_over();
+    node2->evacuated = true;
+    node2->left_ns = node2->transferred_ns = world.input.now_ns;
+    begin(WARNING_AWAITS_RESTORE, "node2", NODE2, "");
+    pass(11 * MINUTE);
+    expect_messages("M", "node2 is evacuated");
+}
+
+static void acknowledged_incident_is_silent_and_keeps_its_loss(void **state)
+{
+    world.restore_delay_s = 300;
+    take_node2_away();
+    node2->evacuated = node2->failed_over = true;
+    struct scene_condition *offline = begin(WARNING_OFFLINE_MEMBER, "node2", NODE2, "");
+    struct scene_condition *failover = begin(WARNING_REPLICA_STARTED, "node2", instance(0), "");
+    end(WARNING_REPLICA_STARTED);
+    offline->acknowledged = failover->acknowledged = failover->closed = failover->lost_data = true;
+    begin(WARNING_QUORUM, "", "", "");
+    pass(5 * MINUTE);
+    assert_true(world.incident->acknowledged && !world.incident->closed && world.incident->n_lost == 1);
+
+    node2->online = true;
+    offline->acknowledged = false;
+    end(0);
+    begin(WARNING_AWAITS_RESTORE, "node2", NODE2, "");
+    pass(4 * MINUTE);
+    assert_true(world.incident->acknowledged);
+    node2->evacuated = node2->failed_over = false;
+    end(0);
+    pass(20 * MINUTE);
+    assert_true(world.incident->acknowledged && world.incident->closed && world.incident->n_lost == 1);
+    expect_messages("", NULL);
+
+    begin(WARNING_REPLICAS_MISSING, "", instance(1), NODE2); /* an old failover silences nothing new */
+    pass(MINUTE);
+    assert_false(world.incident->acknowledged);
+    assert_int_equal(world.message_count, 1);
 }
 
 static void return_after_failover_raises_no_quorum_alert(void **state)
@@ -477,7 +586,9 @@ int main(void)
         TEST(incidents_at_the_same_time_keep_their_subjects),
         TEST(many_incidents_at_once_share_a_message),
         TEST(lost_data_and_a_second_failure_are_sent),
-        TEST(unannounced_restore_is_sent),
+        TEST(return_is_sent_only_if_it_needs_a_person),
+        TEST(maintenance_is_sent_only_if_it_goes_wrong),
+        TEST(acknowledged_incident_is_silent_and_keeps_its_loss),
         TEST(return_after_failover_raises_no_quorum_alert),
         TEST(short_outage_is_one_entry),
         TEST(incident_that_version_0_4_has_sent_ends_once),

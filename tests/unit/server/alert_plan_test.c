@@ -197,17 +197,17 @@ static void planned_absence_is_sent_only_when_overdue(void **state)
 {
     set(0, WARNING_OFFLINE_MEMBER, true);
     set(1, WARNING_QUORUM, true);
-    world.conditions[0].planned = world.conditions[1].planned = true;
+    world.conditions[0].silenced = world.conditions[1].silenced = true;
     assert_int_equal(pass(5 * MINUTE), 0);
     set(0, WARNING_OFFLINE_MEMBER, false);
     set(1, WARNING_QUORUM, false);
-    world.conditions[0].planned = world.conditions[1].planned = false;
+    world.conditions[0].silenced = world.conditions[1].silenced = false;
     assert_int_equal(pass(5 * MINUTE), 0);
 
     set(0, WARNING_OFFLINE_MEMBER, true);
-    world.conditions[0].planned = true;
+    world.conditions[0].silenced = true;
     assert_int_equal(pass(10 * MINUTE), 0);
-    world.conditions[0].planned = false;
+    world.conditions[0].silenced = false;
     expect_one(MINUTE, ALERT_BEGAN, 1);
     assert_string_equal(world.last.alerts[0]->note, "");
 }

@@ -36,7 +36,7 @@ static void print_heading(const json_t *incident, bool planned)
 {
     const char *label = planned ? "planned" : json_text(incident, "severity");
     char since[CLI_SHORT_TIME_SIZE];
-    cli_minute_time(json_text(incident, "began_at"), since);
+    cli_utc_time(json_text(incident, "began_at"), since);
     line_printf("%c%s: %s (%s%s%s%s)\n", toupper((unsigned char)*label), *label != '\0' ? label + 1 : "",
                 json_text(incident, "title"), *since != '\0' ? "since " : "", since, *since != '\0' ? "; " : "",
                 describe_need(incident));
@@ -163,6 +163,14 @@ void incident_print(struct incident_printer *printer, const json_t *incident, bo
     free(manual);
 }
 
+static void offer_acknowledgement(const struct cli *cli, const json_t *incident)
+{
+    if (count_of(incident, "warnings") > 0 && !json_is_true(json_object_get(incident, "acknowledged"))) {
+        line_printf("  Acknowledge: covey doctor %s%s--acknowledge %s\n", cli->argc > 0 ? cli->argv[0] : "",
+                    cli->argc > 0 ? " " : "", json_text(incident, "id"));
+    }
+}
+
 int doctor_report(struct cli *cli, struct covey_client *client, bool has_details, struct error *err)
 {
     struct incident_printer printer = {cli, client, has_details};
@@ -186,11 +194,17 @@ int doctor_report(struct cli *cli, struct covey_client *client, bool has_details
         fputs(i > 0 ? "\n" : "", stdout);
         incident_print(&printer, i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious),
                        i >= serious);
+        offer_acknowledgement(cli, json_array_get(incidents, i));
     }
     if (printer.has_left_out) {
         printf("\nAdd --details for all effects and steps.\n");
     }
-    cli->exit_code = count > 0;
+    size_t closed = 0;
+    for (size_t i = 0; i < count; i++) {
+        closed += json_is_true(json_object_get(
+            i < serious ? json_array_get(incidents, i) : json_array_get(planned, i - serious), "closed"));
+    }
+    cli->exit_code = count > closed;
     json_decref(report);
     return status;
 }
@@ -254,11 +268,27 @@ static void offer_encryption(struct cli *cli, struct covey_client *client)
     }
 }
 
+static int acknowledge(struct cli *cli, struct covey_client *client, const char *id, struct error *err)
+{
+    if (cli_flag(cli, "format") != NULL || cli_switch(cli, "details")) {
+        return error_set(err, STATUS_INVALID_ARGUMENT,
+                         "--acknowledge prints no report, so omit --format and --details");
+    }
+    if (cli_call(cli, client, "Overview/AcknowledgeIncident", json_pack("{s:s}", "id", id), NULL, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    cli_say(cli, "The incident is acknowledged\n");
+    return STATUS_OK;
+}
+
 int run_doctor(struct cli *cli, struct error *err)
 {
     struct covey_client *client = NULL;
     if (report_connect(cli, &client, err) != STATUS_OK) {
         return (int)err->code;
+    }
+    if (cli_flag(cli, "acknowledge") != NULL) {
+        return acknowledge(cli, client, cli_flag(cli, "acknowledge"), err);
     }
     const int status = doctor_report(cli, client, cli_switch(cli, "details"), err);
     bool is_data = false;

@@ -4,8 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { Advice, ManualLink } from "../../components/advice";
 import { Card, Notice } from "../../components/basics";
 import { Action } from "../../components/feedback";
-import { apiUrl, segments } from "../../data/api";
-import { runBatch } from "../../data/batch";
+import { apiUrl, change, segments } from "../../data/api";
 import { capitalize, formatSource, formatTime, plural, withLocalTimes } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { linkToObject } from "../../data/route";
@@ -14,7 +13,6 @@ import { useStatus } from "../../data/status";
 import { useStore } from "../../data/store";
 import type { AdvisedAction, Incident, IncidentFact, IncidentReport, IncidentStep } from "../../data/types";
 import { Remedies } from "../remedies/remedies";
-import { acknowledge } from "../warnings";
 
 const CHECKS_POLL_MS = 10_000;
 const AFFECTED_NAMED_MAX = 3;
@@ -142,7 +140,9 @@ export function Story({ incident, planned }: { incident: Incident; planned?: boo
         <small>{capitalize(details.filter(Boolean).join("; "))}</small>
         {!planned && !incident.acknowledged && warnings.length > 0 && (
           <span class="actions">
-            <Action run={() => runBatch(warnings, () => title, acknowledge)}>Acknowledge</Action>
+            <Action run={() => change("POST", apiUrl(segments`/incidents/${incident.id}/acknowledge`), {})}>
+              Acknowledge
+            </Action>
           </span>
         )}
       </header>
