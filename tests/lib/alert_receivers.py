@@ -105,7 +105,7 @@ class Request:
 class WebReceiver:
     """`respond` returns the status for a request; those with 200 are in `accepted`. An error page quotes the path."""
 
-    def __init__(self, tls: bool = False) -> None:
+    def __init__(self, tls: bool = False, host: str = HOST) -> None:
         self.requests: list[Request] = []
         self.accepted: list[Request] = []
         self.respond: Callable[[Request], int] = lambda request: 200
@@ -134,13 +134,13 @@ class WebReceiver:
             def log_message(self, *_: object) -> None:
                 pass
 
-        self.server = HttpServer((HOST, 0), Handler)
+        self.server = HttpServer((host, 0), Handler)
         self.server.handle_error = lambda *_: None  # a client may refuse the certificate, or be killed
         self.certificate = ""
         if tls:
             context, self.certificate = _tls(f"web-{self.server.server_port}")
             self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
-        self.url = f"{'https' if tls else 'http'}://{with_port(HOST, self.server.server_port)}"
+        self.url = f"{'https' if tls else 'http'}://{with_port(host, self.server.server_port)}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def keys(self, kind: str, path: str) -> dict[str, str]:

@@ -5,7 +5,7 @@ import sys
 from harness import ROOT, main, test
 
 
-def drill(seed, *steps, faults=None):
+def drill(seed, *steps, faults=None, planned=False):
     """The steps show whether the seed still has its subject. `faults` are the fields of the only round of `--pairs`."""
     sys.path.insert(0, os.path.join(ROOT, "tests", "soak"))
     from disaster_drill import driver, pair_plan
@@ -13,7 +13,7 @@ def drill(seed, *steps, faults=None):
     if faults:
         plan = pair_plan.PairPlan(seed)
         plan.rounds = [pair_plan.Round(**faults)]
-    taken = driver.run(seed, plan)
+    taken = driver.run(seed, plan, planned)
     assert set(steps) <= set(taken), f"seed {seed} has taken only the steps {taken}"
 
 
@@ -50,6 +50,11 @@ def drill_keeps_the_newer_replica():
 def drill_leaves_a_dead_disk_while_the_newer_replica_is_away():
     drill(4210, "failover", "older-replica",
           faults={"on_source": "dead-disk", "on_replica": "outage", "lag": "full-pool"})
+
+
+@test(900, cost="long")
+def drill_sends_no_alert_for_planned_work():
+    drill(4100, "reboot", "shutdown", "maintenance", planned=True)
 
 
 main()

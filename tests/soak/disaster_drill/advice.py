@@ -19,7 +19,7 @@ def commands_in(text):
     text = re.sub(SETTING, r'"covey config set \2 \1 --project \3"', " ".join(text.split()))
     quoted = re.findall(r'"covey ([^"]+)"', text)
     found = [shlex.split(line) for line in dict.fromkeys(quoted) if not re.search(r"\b[A-Z]{3,}\b", line)]
-    return [words for words in found if not READS & set(words)]
+    return [words for words in found if "--acknowledge" in words or not READS & set(words)]
 
 
 def begins(words, *prefixes):
@@ -49,7 +49,7 @@ class Operator:
         return report["incidents"] + report["planned"]
 
     def new_incidents(self):
-        return [one for one in self.incidents() if any(map(self.is_new, one["problems"]))]
+        return [one for one in self.incidents() if not one.get("closed") and any(map(self.is_new, one["problems"]))]
 
     def advice(self, incidents):
         """The commands in the doctor's order. For "Do likewise", the doctor refers to the fixes of the warnings."""

@@ -1,6 +1,5 @@
 """What covey predicts before the disaster, and its comparison with the cluster afterwards."""
 import dataclasses
-import datetime
 import math
 import pathlib
 import time
@@ -8,12 +7,9 @@ import time
 import leftovers
 from data_walk.hosts import POOLS
 
+from .alerts import seconds_of
 from .disasters import EXTRA
 from .plan import Instance
-
-
-def seconds_of(stamp):
-    return datetime.datetime.fromisoformat(stamp).timestamp()
 
 
 def ask_what_if(world, victims):

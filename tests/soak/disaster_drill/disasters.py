@@ -48,6 +48,7 @@ def running_jobs(world):
 
 def cut_power(world, names):
     world.note(f"{names} lose power")
+    world.failed_hosts |= set(names)
     hosts = [world.hosts.named(name) for name in names]
     for host in hosts:  # at one instant, so that none reacts to the loss of another
         host.pause()

@@ -1,11 +1,14 @@
 """Runs one seed inside a scenario of the harness."""
 import contextlib
+import time
 
 from . import checks, disasters
 from .advice import Operator
+from .alerts import Alerts
 from .pair_plan import FAULTS
 from .pairs import Rounds
 from .plan import DISASTERS, Plan
+from .planned import PlannedWork
 from .recovery import Recovery
 from .world import World
 
@@ -20,11 +23,15 @@ def drill(world):
     world.wait_for_operations()
     operator = Operator(world)
     operator.accept_present_problems()
+    alerts = Alerts(world, operator)
     with disasters.running_jobs(world):
         world.use_up_quota()
         prediction = checks.Prediction(world)
         disasters.strike(world)
 
+    for name in world.plan.victims:
+        alerts.await_report(name, "pool-unavailable" if world.plan.disaster == "disk" else "member")
+    alerts.recovers_since = time.time()
     recovery = Recovery(world, operator, prediction)
     if world.plan.disaster == "disk":
         recovery.after_lost_disk()
@@ -39,14 +46,17 @@ def drill(world):
     checks.check_data(world, prediction)
     checks.check_results_of_jobs(world)
     checks.check_members(world)
+    alerts.check_ends()
 
 
-def run(seed, pair_plan=None):
-    """Returns the names of the steps. With a PairPlan, its rounds take the place of the seed's disaster."""
+def run(seed, pair_plan=None, planned=False):
+    """Returns the names of the steps. The rounds of a PairPlan, or planned work, take the place of the disaster."""
     world = World(seed, pair_plan or Plan(seed))
     try:
         if pair_plan:
             Rounds(world).run()
+        elif planned:
+            PlannedWork(world).run()
         else:
             drill(world)
     except Exception as error:

@@ -12,6 +12,7 @@ class Fault:
     cuts_power = True  # before begin()
     boots = True  # after begin()
     causes_failover = True
+    reported_as = ("pool", "disk")  # the beginnings of the checks
 
     def __init__(self, goals, member, pool):
         self.goals, self.world, self.member, self.pool = goals, goals.world, member, pool
@@ -30,6 +31,7 @@ class Fault:
 
 class Outage(Fault):
     boots = False
+    reported_as = ("member",)
 
     def hits(self, instance):
         return True

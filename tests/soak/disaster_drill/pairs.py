@@ -1,10 +1,12 @@
 """The course of `drill --pairs`. Each round gives the replicas different ages, and causes two faults at once."""
 import contextlib
+import time
 
 from harness import RestError
 
 from . import checks, disasters, manual, pair_faults
 from .advice import Operator
+from .alerts import Alerts
 from .goals import Goals
 
 FREQUENT_SCHEDULE = "@within 5s"
@@ -19,6 +21,7 @@ class Rounds:
         self.subject = self.plan.instances[0]
         self.pool = None  # the subject's pool that the round's faults hit
         self.faults = []  # those that are not repaired yet
+        self.alerts = None
 
     @contextlib.contextmanager
     def step(self, text):
@@ -40,6 +43,7 @@ class Rounds:
 
     def create_fault(self, kind, member):
         self.world.note(f"fault: {kind} on {member}, with the pool {self.pool}")
+        self.alerts.recovers_since = None
         return pair_faults.KINDS[kind](self.goals, member, self.pool)
 
     # ---- what the users do ----
@@ -57,6 +61,7 @@ class Rounds:
             world.turn_healing_on()
         self.wait_for_protection()
         self.operator.accept_present_problems()
+        self.alerts = Alerts(world, self.operator)
 
     def write(self):
         """Only a fault of an instance's own member may keep it from writing."""
@@ -234,6 +239,8 @@ class Rounds:
 
     def repair(self, fault):
         with self.step(f"repair {fault.member}"):
+            if self.faults == [fault]:
+                self.alerts.recovers_since = time.time()
             fault.repair()
             self.faults.remove(fault)
             self.goals.wait_for_leader()
@@ -258,6 +265,8 @@ class Rounds:
         newest = self.best_writes(self.subject)
         self.strike(plan, source, newer if plan.hits_newer else older, lag)
         self.respond(plan, source, newest)
+        for fault in [one for one in self.faults if one.causes_failover]:
+            self.alerts.await_report(fault.member, *fault.reported_as)
         for fault in self.faults[::1 if plan.repairs_source_first else -1]:
             self.write()
             self.update()
@@ -269,8 +278,10 @@ class Rounds:
             self.restore_members()
             if is_last or not plan.keeps_lost_copies:
                 self.goals.satisfy_doctor()
+                self.check_report()  # the advice acknowledges the failovers, which keeps their copies
             checks.check_instances(self.world)
         self.wait_for_protection()
+        self.alerts.check_messages()
 
     def run(self):
         self.build()
@@ -279,3 +290,4 @@ class Rounds:
         for one in self.plan.instances:
             self.operator.insist(self.command("replica verify", one).split())
         self.world.hosts.assert_equal_state(self.world.seconds)
+        self.alerts.check_ends()

@@ -37,6 +37,7 @@ class World(Session):
         self.threshold_seconds = SLOW_THRESHOLD_SECONDS if plan.driver else THRESHOLD_SECONDS
         self.note(str(self.plan))
         self.writes = collections.defaultdict(list)  # by disk, oldest first
+        self.failed_hosts = set()  # the names of those that have ever lost power
         if self.plan.restic:
             use_restic()
         self.target = Directory("restic" if self.plan.restic else "archive")
