@@ -25,6 +25,8 @@ class Disk:
         self.file = open(self.path, "rb")
         subprocess.run(["losetup", "--detach", self.path], check=True)
         os.symlink(self.path, self.link)
+        if self.content() == "btrfs":  # as udev does when a disk appears
+            subprocess.run(["btrfs", "device", "scan", self.path], check=False, capture_output=True)
 
     def disconnect(self):
         # A mirror that is mounted without this disk would keep its device number from other tests' pools.

@@ -4,6 +4,7 @@
 #include "records.h"
 #include "server/agent/system/block_devices.h"
 #include "server/agent/system/sysfs.h"
+#include "smart.h"
 
 #include <limits.h>
 #include <stdlib.h>
@@ -81,14 +82,51 @@ static char *printable(const struct inspection *in, const char *text)
     return copy;
 }
 
-static void identify_disk(const struct inspection *in, const char *disk, StorageDevice *device)
+static const char *read_serial(const struct inspection *in, const char *disk)
 {
+    return printable(in, keep(in, block_devices_serial(in->root, disk)));
+}
+
+static const char *list_serials(const struct inspection *in)
+{
+    json_t *names = sysfs_names(in->root, "/sys/class/block", "");
+    struct buf text = {0};
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+        if (sysfs_exists(in->root, "/sys/class/block/%s/device", name) &&
+            !str_eq(block_attribute(in, name, "hidden"), "1")) { /* a path to an NVMe disk */
+            buf_printf(&text, "\n%s\n", read_serial(in, name));
+        }
+    }
+    json_decref(names);
+    return text.data != NULL ? keep(in, text.data) : "";
+}
+
+/* A USB enclosure can give all its disks one serial number. Other keys lack the name, which changes with a boot. */
+const char *block_smart_key(struct inspection *in, const char *disk)
+{
+    const char *serial = read_serial(in, disk), *line = arena_printf(in->arena, "\n%s\n", serial);
+    const char *model = printable(in, block_attribute(in, disk, "device/model"));
+    if (!str_empty(serial)) {
+        in->serials = in->serials != NULL ? in->serials : list_serials(in);
+        const char *first = strstr(in->serials, line);
+        if (first == NULL || strstr(first + 1, line) == NULL) {
+            return arena_printf(in->arena, "smart %.100s %.100s", model, serial);
+        }
+    }
+    return arena_printf(in->arena, "smart %.100s /dev/%.100s", model, disk);
+}
+
+/* smartctl reads the serial number on the disk's label also through an enclosure. */
+static void identify_disk(struct inspection *in, const char *disk, StorageDevice *device)
+{
+    const char *own = smart_recorded_serial(block_smart_key(in, disk), in->arena);
     device->disk = arena_printf(in->arena, "/dev/%s", disk);
-    device->serial = printable(in, keep(in, block_devices_serial(in->root, disk)));
+    device->serial = printable(in, str_empty(own) ? read_serial(in, disk) : own);
     device->model = printable(in, block_attribute(in, disk, "device/model"));
 }
 
-void block_identify(const struct inspection *in, const char *name, StorageDevice *device)
+void block_identify(struct inspection *in, const char *name, StorageDevice *device)
 {
     const char *disk = name != NULL ? find_only_disk(in, name) : NULL;
     if (disk != NULL) {
@@ -96,7 +134,7 @@ void block_identify(const struct inspection *in, const char *name, StorageDevice
     }
 }
 
-void block_identify_file(const struct inspection *in, const char *path, StorageDevice *device)
+void block_identify_file(struct inspection *in, const char *path, StorageDevice *device)
 {
     json_t *numbers = block_devices_of(path);
     if (json_array_size(numbers) == 1) {

@@ -12,7 +12,6 @@
 #include <inttypes.h>
 #include <linux/btrfs.h>
 #include <linux/btrfs_tree.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -22,7 +21,6 @@
 enum {
     SPACES_MAX = 32,    /* three types of chunks, in nine profiles */
     REPLACEMENT_ID = 0, /* of the new device while `btrfs replace` runs */
-    UUID_DIGITS_SIZE = 33,
     /* A chunk has at most 1 GiB, or a fifth of a disk. These shares apply to small disks. */
     CHUNK_BYTES_MAX = 1 << 30,
     WORKSPACE_CHUNKS = 2, /* the unallocated space that a replacement and its balance need */
@@ -55,18 +53,6 @@ struct file_system {
     int missing;
     uint64_t read_faults; /* of the others */
 };
-
-uint64_t btrfs_identify(int directory, char uuid[FILE_SYSTEM_ID_SIZE])
-{
-    struct btrfs_ioctl_fs_info_args info = {0};
-    char hex[UUID_DIGITS_SIZE];
-    if (ioctl(directory, BTRFS_IOC_FS_INFO, &info) < 0) {
-        return 0;
-    }
-    hex_encode(info.fsid, sizeof info.fsid, hex);
-    snprintf(uuid, FILE_SYSTEM_ID_SIZE, "%.8s-%.4s-%.4s-%.4s-%.12s", hex, hex + 8, hex + 12, hex + 16, hex + 20);
-    return info.max_id;
-}
 
 /* ---- profiles ---- */
 
@@ -231,14 +217,16 @@ static void inspect_device(struct inspection *in, struct file_system *fs, const 
     bool has_vanished = false;
     const char *name = find_block(in, fs, path, &has_vanished);
     read_counters(fs, info->devid, device);
-    if (has_vanished || path[0] != '/' ||
-        sysfs_number(in->root, 0, "/sys/fs/btrfs/%s/devinfo/%" PRIu64 "/missing", fs->uuid, (uint64_t)info->devid) !=
-            0) {
+    if (has_vanished || !btrfs_uses_device(fs->fd, info->devid, path)) {
+        const char *detail = arena_printf(in->arena, "is missing as device %" PRIu64 " of the btrfs file system %s",
+                                          (uint64_t)info->devid, fs->mount_point);
+        if (!has_vanished && block_of_path(in, path) != NULL) {
+            detail =
+                arena_printf(in->arena, "%s, which does not use it although it is connected again as %s", detail, path);
+            replacement = arena_printf(in->arena, "%s If the disk is sound, it can be the new one.", replacement);
+        }
         block_recall(in, place, device);
-        device_set_state(device, DEVICE_MISSING,
-                         arena_printf(in->arena, "is missing as device %" PRIu64 " of the btrfs file system %s",
-                                      (uint64_t)info->devid, fs->mount_point),
-                         fs->data->tolerance > 0 ? replacement : "");
+        device_set_state(device, DEVICE_MISSING, detail, fs->data->tolerance > 0 ? replacement : "");
         add_absent(fs, info->devid, in->arena);
         fs->missing++;
         return;

@@ -75,6 +75,16 @@ static char *add_sentence(const char *text, const char *sentence, struct arena *
     return arena_printf(arena, "%s%s%s", text, str_empty(text) ? "" : " ", sentence);
 }
 
+bool inspection_has_fault(const struct inspection *in, size_t first)
+{
+    for (size_t i = first; i < in->report->health->n_devices; i++) {
+        if (device_state_of_name(in->report->health->devices[i]->state) >= DEVICE_REBUILDING) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void inspection_add_damage(struct inspection *in, const char *evidence, const char *fix)
 {
     Covey__V1__StorageHealth *health = in->report->health;
@@ -245,7 +255,7 @@ static void add_disks(struct inspection *in)
     }
     for (size_t i = 0; i < in->leaf_count; i++) {
         if (device_state_of_name(disks[i]->state) != DEVICE_FAILED) {
-            smart_await(in, disks[i], in->leaves[i].replacement, deadline_ms);
+            smart_await(in, &in->leaves[i], disks[i], deadline_ms);
         }
     }
 }
@@ -253,17 +263,13 @@ static void add_disks(struct inspection *in)
 void inspection_end(struct inspection *in)
 {
     Covey__V1__StorageHealth *health = in->report->health;
-    bool has_fault = false;
     add_disks(in);
-    for (size_t i = 0; i < health->n_devices; i++) {
-        has_fault = has_fault || device_state_of_name(health->devices[i]->state) >= DEVICE_REBUILDING;
-    }
     if (health->n_devices == 0 && str_empty(health->error)) {
         health->error = "it is not on a local disk";
     }
     if (!str_empty(health->damage)) {
         health->state = "damaged";
-    } else if (has_fault) {
+    } else if (inspection_has_fault(in, 0)) {
         health->state = "degraded";
     } else {
         health->state = str_empty(health->error) ? "healthy" : "unknown";

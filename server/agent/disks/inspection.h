@@ -25,6 +25,7 @@ struct inspection {
         const char *replacement; /* the advice of the layers above it, or "" */
     } * leaves;
     size_t leaf_count;
+    const char *serials; /* of all disks of the host, each between two newlines; NULL until they are needed */
 };
 
 /* ---- inspection.c ---- */
@@ -45,6 +46,8 @@ StorageDevice *inspection_add(struct inspection *in, const char *layer, const ch
 void device_set_state(StorageDevice *device, enum device_state state, const char *detail, const char *fix);
 /* Such as "has had read and checksum errors", or NULL if its counters are zero. */
 const char *device_describe_errors(const StorageDevice *device, struct arena *arena);
+/* Whether a device of the report, from the index `first` on, has a fault. */
+bool inspection_has_fault(const struct inspection *in, size_t first);
 void inspection_add_damage(struct inspection *in, const char *evidence, const char *fix);
 /* Records that a layer could not be examined. */
 void inspection_fail(struct inspection *in, const char *layer, const char *group, const char *reason);
@@ -64,9 +67,11 @@ const char *block_of_path(const struct inspection *in, const char *path);
 /* The disk of a partition, or NULL for any other device. */
 const char *block_parent(const struct inspection *in, const char *name);
 /* Sets the disk, serial number and model if one disk holds the block device. A loop device counts as a disk. */
-void block_identify(const struct inspection *in, const char *name, StorageDevice *device);
+void block_identify(struct inspection *in, const char *name, StorageDevice *device);
 /* The same for the disk that holds a file. */
-void block_identify_file(const struct inspection *in, const char *path, StorageDevice *device);
+void block_identify_file(struct inspection *in, const char *path, StorageDevice *device);
+/* The key of a whole disk's SMART record. No other disk of the host has it. */
+const char *block_smart_key(struct inspection *in, const char *disk);
 /* Keeps the device's identity under a key that names its place, so that it can be named after it has disappeared. */
 void block_remember(const char *place, const StorageDevice *device);
 void block_recall(const struct inspection *in, const char *place, StorageDevice *device);

@@ -50,7 +50,8 @@ static bool has_attribute(const struct row *volume, size_t index, char value)
 
 static bool is_image(const struct row *volume)
 {
-    return has_attribute(volume, ATTRIBUTE_TYPE, 'i') || has_attribute(volume, ATTRIBUTE_TYPE, 'I');
+    const char type = volume->columns[LV_ATTRIBUTES][ATTRIBUTE_TYPE];
+    return type == 'i' || type == 'I' || type == 'g'; /* the last has an integrity layer */
 }
 
 /* `devices` is like "/dev/sda(0),/dev/sdb(12)". */
@@ -59,7 +60,7 @@ static bool is_on(const struct row *volume, const char *path, struct arena *aren
     return strstr(arena_printf(arena, ",%s", volume->columns[LV_DEVICES]), arena_printf(arena, ",%s(", path)) != NULL;
 }
 
-static const struct row *find_volume(const struct table *volumes, const char *name)
+static struct row *find_volume(const struct table *volumes, const char *name)
 {
     for (size_t i = 0; i < volumes->count; i++) {
         if (str_eq(volumes->rows[i].columns[LV_NAME], name)) {
@@ -67,6 +68,23 @@ static const struct row *find_volume(const struct table *volumes, const char *na
         }
     }
     return NULL;
+}
+
+/* An image with an integrity layer has its extents in two volumes without a parent. This gives them to the image. */
+static void merge_integrity_layers(const struct table *volumes, struct arena *arena)
+{
+    for (struct row *part = volumes->rows; part < volumes->rows + volumes->count; part++) {
+        const char *name = part->columns[LV_NAME], *suffix = strrchr(name, '_');
+        if (!str_eq(suffix, "_iorig") && !str_eq(suffix, "_imeta")) {
+            continue;
+        }
+        struct row *image = find_volume(volumes, arena_strndup(arena, name, (size_t)(suffix - name)));
+        if (image != NULL) {
+            image->columns[LV_DEVICES] =
+                arena_printf(arena, "%s,%s", image->columns[LV_DEVICES], part->columns[LV_DEVICES]);
+            part->columns[LV_ATTRIBUTES] = "";
+        }
+    }
 }
 
 static bool is_redundant(const struct row *volume)
@@ -86,6 +104,7 @@ static bool has_lost_data(const struct table *volumes, const struct row *volume)
 {
     const char *type = volume->columns[LV_TYPE];
     size_t images = 0, partial = 0;
+    uint64_t lost = 0; /* a bit for each of the at most 64 images */
     if (!has_attribute(volume, ATTRIBUTE_HEALTH, 'p') || is_metadata_spare(volume)) {
         return false;
     }
@@ -97,14 +116,21 @@ static bool has_lost_data(const struct table *volumes, const struct row *volume)
         const struct row *part = &volumes->rows[i];
         if (is_image(part) && str_eq(part->columns[LV_PARENT], volume->columns[LV_NAME]) &&
             find_volume(volumes, part->columns[LV_NAME]) == part) { /* each segment has a row */
+            const char *number = strrchr(part->columns[LV_NAME], '_');
             images++;
-            partial += has_attribute(part, ATTRIBUTE_HEALTH, 'p');
+            if (has_attribute(part, ATTRIBUTE_HEALTH, 'p') && number != NULL) {
+                partial++;
+                lost |= UINT64_C(1) << strtoul(number + 1, NULL, 10) % 64;
+            }
         }
     }
     if (str_eq(type, "raid1") || str_eq(type, "mirror")) {
         return partial == images;
     }
-    return partial > (str_prefix(type, "raid6") ? 2 : str_eq(type, "raid10") ? images / 2 : 1);
+    if (str_prefix(type, "raid10")) { /* images 0 and 1 have the same data, and so on */
+        return (lost & lost >> 1 & UINT64_C(0x5555555555555555)) != 0;
+    }
+    return partial > (str_prefix(type, "raid6") ? 2 : 1);
 }
 
 static bool is_damaged(const struct table *volumes)
@@ -159,6 +185,15 @@ static const char *advise_exchange(const struct inspection *in, const StorageDev
     return text;
 }
 
+static void set_rebuilding(const struct inspection *in, StorageDevice *device, const struct row *raid)
+{
+    const char *group = device->group;
+    device_set_state(
+        device, DEVICE_REBUILDING,
+        arena_printf(in->arena, "is being rebuilt in the RAID volume %s/%s", group, raid->columns[LV_NAME]),
+        arena_printf(in->arena, "Wait for the end of the copy; \"lvs -a %s\" shows its progress.", group));
+}
+
 static void judge_images(const struct inspection *in, const struct table *volumes, StorageDevice *device)
 {
     const char *group = device->group;
@@ -178,10 +213,7 @@ static void judge_images(const struct inspection *in, const struct table *volume
             return;
         }
         if (has_attribute(image, ATTRIBUTE_TYPE, 'I') && str_eq(raid->columns[LV_SYNC_ACTION], "recover")) {
-            device_set_state(
-                device, DEVICE_REBUILDING,
-                arena_printf(in->arena, "is being rebuilt in the RAID volume %s/%s", group, name),
-                arena_printf(in->arena, "Wait for the end of the copy; \"lvs -a %s\" shows its progress.", group));
+            set_rebuilding(in, device, raid);
         }
     }
 }
@@ -200,8 +232,8 @@ static const char *advise_on_missing(const struct inspection *in, const StorageD
     return has_returned ? arena_printf(in->arena, "%s %s instead.", repair, restore) : repair;
 }
 
-static const StorageDevice *inspect_physical_volume(struct inspection *in, const char *group, const struct row *row,
-                                                    const struct table *volumes)
+static void inspect_physical_volume(struct inspection *in, const char *group, const struct row *row,
+                                    const struct table *volumes)
 {
     const char *place = arena_printf(in->arena, "lvm %s", row->columns[PV_UUID]);
     const char *path = row->columns[PV_NAME], *name = block_of_path(in, path);
@@ -215,7 +247,7 @@ static const StorageDevice *inspect_physical_volume(struct inspection *in, const
     if (!str_empty(row->columns[PV_MISSING])) {
         device_set_state(device, DEVICE_MISSING, arena_printf(in->arena, "is missing from the volume group %s", group),
                          advise_on_missing(in, device, name != NULL, volumes));
-        return device;
+        return;
     }
     judge_images(in, volumes, device);
     const char *replacement = arena_printf(
@@ -223,23 +255,44 @@ static const StorageDevice *inspect_physical_volume(struct inspection *in, const
         "Connect a new disk, and run \"vgextend %s NEW-DISK\", \"pvmove %s NEW-DISK\" and \"vgreduce %s %s\".", group,
         path, group, path);
     inspect_block(in, name, device_state_of_name(device->state) == DEVICE_FAILED ? device->fix : replacement);
-    return device;
+}
+
+/* Adds the faults of RAID volumes that no physical volume shows. After `vgreduce --removemissing --force`, an image is
+ * on no disk at all. */
+static void add_volume_faults(struct inspection *in, const char *group, const struct table *volumes)
+{
+    for (const struct row *raid = volumes->rows; raid < volumes->rows + volumes->count; raid++) {
+        const char *name = arena_printf(in->arena, "%s/%s", group, raid->columns[LV_NAME]);
+        if (is_redundant(raid) && has_attribute(raid, ATTRIBUTE_HEALTH, 'r')) {
+            device_set_state(inspection_add(in, "lvm", group, ""), DEVICE_MISSING,
+                             arena_printf(in->arena, "is missing from the RAID volume %s", name),
+                             arena_printf(in->arena,
+                                          "Connect a new disk, and run \"vgextend %s NEW-DISK\" unless the group has "
+                                          "it. Then run \"lvconvert --repair --yes %s NEW-DISK\".",
+                                          group, name));
+        } else if (str_eq(raid->columns[LV_SYNC_ACTION], "recover")) {
+            set_rebuilding(in, inspection_add(in, "lvm", group, ""), raid);
+        }
+    }
 }
 
 bool lvm_read_reports(struct inspection *in, const char *group, const char *physical, const char *logical)
 {
     const struct table disks = parse_table(physical, in->arena), volumes = parse_table(logical, in->arena);
-    bool is_sound = true;
+    const size_t first = in->report->health->n_devices;
+    merge_integrity_layers(&volumes, in->arena);
     for (size_t i = 0; i < disks.count; i++) {
-        const StorageDevice *device = inspect_physical_volume(in, group, &disks.rows[i], &volumes);
-        is_sound = is_sound && device_state_of_name(device->state) == DEVICE_OK;
+        inspect_physical_volume(in, group, &disks.rows[i], &volumes);
+    }
+    if (!inspection_has_fault(in, first)) {
+        add_volume_faults(in, group, &volumes);
     }
     if (is_damaged(&volumes)) {
         inspection_add_damage(
             in, arena_printf(in->arena, "Logical volumes in the group %s have data on a missing disk.", group),
             arena_printf(in->arena, "\"lvs -a -S lv_health_status=partial %s\" lists the damaged volumes.", group));
     }
-    return is_sound;
+    return !inspection_has_fault(in, first);
 }
 
 /* ---- running LVM's programs ---- */
@@ -255,6 +308,7 @@ static struct known_group {
 struct reports {
     const char *physical, *logical; /* NULL after a failure */
     char devices[DIGEST_SIZE];
+    bool host_has_raid;
 };
 
 static bool is_image_mapping(const char *mapping)
@@ -264,7 +318,7 @@ static bool is_image_mapping(const char *mapping)
 
 /* Digests the host's block devices and the kernel's state of all RAID volumes, which reads no disk. Returns false if
  * that state is not known. */
-static bool digest_devices(const struct inspection *in, char out[DIGEST_SIZE])
+static bool digest_devices(const struct inspection *in, struct reports *out)
 {
     json_t *names = sysfs_names(in->root, "/sys/class/block", "");
     struct buf text = {0};
@@ -273,6 +327,7 @@ static bool digest_devices(const struct inspection *in, char out[DIGEST_SIZE])
         const char *name = json_string_value(json_array_get(names, i));
         json_t *holders = sysfs_names(in->root, arena_printf(in->arena, "/sys/class/block/%s/holders", name), "");
         const bool is_raid_image = is_image_mapping(block_attribute(in, name, "dm/name"));
+        out->host_has_raid = out->host_has_raid || is_raid_image;
         buf_printf(&text, "\n%s %s %s", name, block_attribute(in, name, "size"),
                    block_attribute(in, name, "device/state"));
         for (size_t k = 0; k < json_array_size(holders); k++) {
@@ -288,7 +343,7 @@ static bool digest_devices(const struct inspection *in, char out[DIGEST_SIZE])
         }
         json_decref(holders);
     }
-    sha256_hex(text.data != NULL ? text.data : "", text.len, out);
+    sha256_hex(text.data != NULL ? text.data : "", text.len, out->devices);
     buf_free(&text);
     json_decref(names);
     return is_known;
@@ -341,7 +396,7 @@ static void run_reports(struct inspection *in, const char *group, struct reports
     out->physical = inspection_run(in, "lvm", group, list_physical);
     if (out->physical != NULL) {
         const bool has_one_disk = strchr(out->physical, '\n') == strrchr(out->physical, '\n');
-        out->logical = has_one_disk ? "" : inspection_run(in, "lvm", group, list_logical);
+        out->logical = has_one_disk && !out->host_has_raid ? "" : inspection_run(in, "lvm", group, list_logical);
     }
 }
 
@@ -351,7 +406,7 @@ void lvm_inspect(struct inspection *in, const char *group)
     if (!inspection_visit(in, arena_printf(in->arena, "lvm %s", group))) {
         return;
     }
-    if (digest_devices(in, reports.devices)) {
+    if (digest_devices(in, &reports)) {
         recall_reports(group, &reports, in->arena);
     }
     if (reports.physical == NULL) {

@@ -72,7 +72,8 @@ static void inspect_member(struct inspection *in, struct array *array, const cha
     } else {
         block_recall(in, own_place, device);
     }
-    if (!exists || strstr(state, "faulty") != NULL) {
+    /* A device in use is also "faulty" until its new bad blocks are recorded. */
+    if (!exists || (strstr(state, "faulty") != NULL && strstr(state, "in_sync") == NULL)) {
         device_set_state(device, exists ? DEVICE_FAILED : DEVICE_MISSING,
                          arena_printf(in->arena, "has failed in the md array %s", array->path),
                          advise_addition(in, array, true));
@@ -88,6 +89,11 @@ static void inspect_member(struct inspection *in, struct array *array, const cha
         device_set_state(device, DEVICE_REBUILDING,
                          arena_printf(in->arena, "is being rebuilt in the md array %s", array->path),
                          "Wait for the end of the copy; \"cat /proc/mdstat\" shows its progress.");
+    } else if (!str_empty(block_attribute(in, array->name, arena_printf(in->arena, "md/%s/bad_blocks", entry)))) {
+        /* md keeps such a device in the array, and the list outlasts a boot, unlike "write_error". */
+        device_set_state(device, DEVICE_FAULTY,
+                         arena_printf(in->arena, "has blocks without a valid copy in the md array %s", array->path),
+                         exchange);
     } else if (device->read_errors > 0 || strstr(state, "write_error") != NULL) {
         device_set_state(device, DEVICE_FAULTY,
                          arena_printf(in->arena, "has had errors in the md array %s", array->path),

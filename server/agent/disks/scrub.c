@@ -2,6 +2,7 @@
 #include "scrub.h"
 
 #include "records.h"
+#include "server/agent/storage/drivers/mirrors.h"
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
 

@@ -5,8 +5,6 @@
 
 #include "inspection.h"
 
-enum { FILE_SYSTEM_ID_SIZE = 37 };
-
 struct scrub_subject {
     const char *uuid;
     bool is_running;
@@ -25,9 +23,5 @@ struct scrub_findings scrub_inspect(struct inspection *in, const struct scrub_su
 
 /* Starts or resumes a scrub of the btrfs that holds the directory, at idle priority. */
 int scrub_start(const char *directory, bool resume, struct error *err);
-
-/* Fills `uuid` for an open directory of a btrfs, and returns the highest ID of its devices. Returns 0 with errno after
- * a failure. */
-uint64_t btrfs_identify(int directory, char uuid[FILE_SYSTEM_ID_SIZE]);
 
 #endif

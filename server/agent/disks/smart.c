@@ -12,7 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TOO_HOT "reports a critical temperature"
+static const struct smart_fault too_hot = {"reports a critical temperature", "Improve the cooling of the disk."};
 
 enum {
     INTERVAL_MS = 30 * 60 * 1000, /* as in smartd; more frequent commands keep some disks from falling asleep */
@@ -21,6 +21,8 @@ enum {
     OUTPUT_BYTES_MAX = 1 << 20,
     KEY_BYTES_MAX = 256,
     RISE_REPORTED_S = 30 * 24 * 3600,
+    NVME_TOO_HOT = 0x02, /* a bit of its critical warning */
+    SCSI_WARNING = 0x0b, /* the additional sense code that is no prediction of a failure */
 };
 
 /* Vendors give an attribute's number other meanings, which smartctl's database of disks shows by the name. */
@@ -45,16 +47,29 @@ static const struct counter pending_sectors = {.ata_attribute = 197,
 enum { COUNTERS = countof(counters) };
 
 struct smart_record {
-    const char *verdict;      /* the disk's own, or "" */
-    int64_t values[COUNTERS]; /* -1 if unknown */
+    const char *serial;         /* the disk's own, or NULL */
+    struct smart_fault verdict; /* the disk's own */
+    int64_t values[COUNTERS];   /* -1 if unknown */
     int64_t risen_s[COUNTERS];
 };
 
-static struct smart_record load_record(const char *key, struct arena *arena)
+/* Returns NULL for a missing or empty text. */
+static const char *read_text(const json_t *object, const char *field, struct arena *arena)
+{
+    const char *text = json_string_value(json_object_get(object, field));
+    return str_empty(text) ? NULL : arena_strdup(arena, text);
+}
+
+/* Drops the counters of another disk than `serial`, which has been in the same bay. NULL accepts any disk. */
+static struct smart_record load_record(const char *key, const char *serial, struct arena *arena)
 {
     json_t *stored = record_get(key);
-    const char *verdict = json_string_value(json_object_get(stored, "verdict"));
-    struct smart_record record = {.verdict = arena_strdup(arena, verdict != NULL ? verdict : "")};
+    struct smart_record record = {.serial = read_text(stored, "serial", arena),
+                                  .verdict = {read_text(stored, "verdict", arena), read_text(stored, "fix", arena)}};
+    if (serial != NULL && record.serial != NULL && !str_eq(serial, record.serial)) {
+        json_object_clear(stored);
+    }
+    record.serial = serial != NULL ? serial : record.serial;
     for (size_t i = 0; i < COUNTERS; i++) {
         json_int_t value = -1, risen_s = 0;
         (void)json_unpack(json_object_get(stored, counters[i].name), "[I, I]", &value, &risen_s); /* may be absent */
@@ -67,7 +82,8 @@ static struct smart_record load_record(const char *key, struct arena *arena)
 
 static void store_record(const char *key, const struct smart_record *record)
 {
-    json_t *stored = json_pack("{s:s}", "verdict", record->verdict);
+    json_t *stored = json_pack("{s:s*, s:s*, s:s*}", "serial", record->serial, "verdict", record->verdict.text, "fix",
+                               record->verdict.fix);
     for (size_t i = 0; i < COUNTERS; i++) {
         if (record->values[i] >= 0) {
             json_object_set_new(stored, counters[i].name,
@@ -114,7 +130,37 @@ static int64_t read_counter(const json_t *output, const struct counter *counter)
     return read_number(output, counter->keys[last]);
 }
 
-static const char *read_verdict(const json_t *output)
+/* Returns the name of an ATA attribute that is at its threshold now, or NULL. Of the attributes of age, only those of
+ * the temperature count, because the others only say that the disk has outlived its design. */
+static const char *find_failing_attribute(const json_t *output, bool of_temperature)
+{
+    const json_t *table = json_object_get(json_object_get(output, "ata_smart_attributes"), "table");
+    for (size_t i = 0; i < json_array_size(table); i++) {
+        const json_t *row = json_array_get(table, i);
+        const char *name = json_string_value(json_object_get(row, "name"));
+        const bool is_temperature = name != NULL && strstr(name, "Temperature") != NULL;
+        if (str_eq(json_string_value(json_object_get(row, "when_failed")), "now") && is_temperature == of_temperature &&
+            (is_temperature || json_is_true(json_object_get(json_object_get(row, "flags"), "prefailure")))) {
+            return name;
+        }
+    }
+    return NULL;
+}
+
+/* `qualifier` is the ASCQ of the SCSI standard. */
+static struct smart_fault explain_scsi_warning(int64_t qualifier, struct arena *arena)
+{
+    if (qualifier == 0x01 || qualifier == 0x0a || qualifier == 0x0c) {
+        return too_hot;
+    }
+    if (qualifier >= 0x03 && qualifier <= 0x05) {
+        return (struct smart_fault){.text = "has failed its self-test or its scan of the medium"};
+    }
+    return (struct smart_fault){arena_printf(arena, "reports the SCSI warning 0B/%02X", (unsigned)qualifier),
+                                "Check the disk's enclosure and power; \"smartctl --health\" explains the warning."};
+}
+
+static struct smart_fault read_verdict(const json_t *output, struct arena *arena)
 {
     static const struct {
         int bit;
@@ -122,18 +168,28 @@ static const char *read_verdict(const json_t *output)
     } warnings[] = {{0x08, "reports that it has become read-only"},
                     {0x04, "reports that it is no longer reliable"},
                     {0x01, "reports that its spare blocks are running out"},
-                    {0x10, "reports that its protection against power loss has failed"},
-                    {0x02, TOO_HOT}};
+                    {0x10, "reports that its protection against power loss has failed"}};
     const int64_t bits = read_number(json_object_get(output, "nvme_smart_health_information_log"), "critical_warning");
     for (size_t i = 0; bits > 0 && i < countof(warnings); i++) {
         if ((bits & warnings[i].bit) != 0) {
-            return warnings[i].text;
+            return (struct smart_fault){.text = warnings[i].text};
         }
     }
-    if (json_is_false(json_object_get(json_object_get(output, "smart_status"), "passed"))) {
-        return "predicts its own failure";
+    const json_t *status = json_object_get(output, "smart_status"), *sense = json_object_get(status, "scsi");
+    const char *attribute = find_failing_attribute(output, false);
+    if (read_number(sense, "asc") == SCSI_WARNING) {
+        return explain_scsi_warning(read_number(sense, "ascq"), arena);
     }
-    return read_ata_attribute(output, &pending_sectors) > 0 ? "has sectors that it cannot read" : "";
+    if (attribute != NULL) {
+        return (struct smart_fault){.text = arena_printf(arena, "predicts its own failure by %.40s", attribute)};
+    }
+    if (json_is_false(json_object_get(status, "passed")) && bits != NVME_TOO_HOT) {
+        return (struct smart_fault){.text = "predicts its own failure"};
+    }
+    if (read_ata_attribute(output, &pending_sectors) > 0) {
+        return (struct smart_fault){.text = "has sectors that it cannot read"};
+    }
+    return bits == NVME_TOO_HOT || find_failing_attribute(output, true) != NULL ? too_hot : (struct smart_fault){0};
 }
 
 static const char *explain_silence(const json_t *output, struct arena *arena)
@@ -154,8 +210,8 @@ const char *smart_record_output(const char *key, const char *text, int64_t now_s
         json_decref(output);
         return reason;
     }
-    struct smart_record record = load_record(key, arena);
-    record.verdict = read_verdict(output);
+    struct smart_record record = load_record(key, read_text(output, "serial_number", arena), arena);
+    record.verdict = read_verdict(output, arena);
     for (size_t i = 0; i < COUNTERS; i++) {
         const int64_t value = read_counter(output, &counters[i]);
         if (record.values[i] >= 0 && value > record.values[i]) {
@@ -170,18 +226,36 @@ const char *smart_record_output(const char *key, const char *text, int64_t now_s
     return is_off ? "its SMART is off, which \"smartctl --smart=on\" changes" : NULL;
 }
 
-const char *smart_recorded_fault(const char *key, int64_t now_s, struct arena *arena)
+/* Heat must not hide that the disk loses sectors. */
+struct smart_fault smart_recorded_fault(const char *key, int64_t now_s, struct arena *arena)
 {
-    const struct smart_record record = load_record(key, arena);
-    if (!str_empty(record.verdict)) {
-        return record.verdict;
-    }
-    for (size_t i = 0; i < COUNTERS; i++) {
+    const struct smart_record record = load_record(key, NULL, arena);
+    for (size_t i = 0; i < COUNTERS && (record.verdict.text == NULL || record.verdict.fix != NULL); i++) {
         if (record.risen_s[i] != 0 && now_s - record.risen_s[i] < RISE_REPORTED_S) {
-            return arena_printf(arena, "has reported more %s in the last 30 days", counters[i].name);
+            return (struct smart_fault){
+                .text = arena_printf(arena, "has reported more %s in the last 30 days", counters[i].name)};
         }
     }
-    return NULL;
+    return record.verdict;
+}
+
+const char *smart_recorded_serial(const char *key, struct arena *arena)
+{
+    return load_record(key, NULL, arena).serial;
+}
+
+/* Such as "reallocated sectors: 12, uncorrectable reads: 1", or "" if all are zero. */
+static const char *describe_counters(const char *key, struct arena *arena)
+{
+    const struct smart_record record = load_record(key, NULL, arena);
+    const char *text = "";
+    for (size_t i = 0; i < COUNTERS; i++) {
+        if (record.values[i] > 0) {
+            text = arena_printf(arena, "%s%s%s: %lld", text, str_empty(text) ? "" : ", ", counters[i].name,
+                                (long long)record.values[i]);
+        }
+    }
+    return text;
 }
 
 /* ---- running smartctl ---- */
@@ -213,9 +287,10 @@ static const ProtobufCMessage *run_smartctl(const void *argument, struct arena *
     return &outcome->base;
 }
 
-static const char *key_of(const StorageDevice *disk, struct arena *arena)
+/* The kernel's sequence number tells a disk from the one that had its bay, name and serial number before. */
+static const char *reading_key(struct inspection *in, const char *name)
 {
-    return arena_printf(arena, "smart %.100s %.100s", disk->model, str_empty(disk->serial) ? disk->path : disk->serial);
+    return arena_printf(in->arena, "%s %s", block_smart_key(in, name), block_attribute(in, name, "diskseq"));
 }
 
 /* Returns NULL for a device without SMART. smartctl's own detection can wake an ATA disk. */
@@ -235,7 +310,7 @@ static void set_unchecked(StorageDevice *disk, const char *reason, struct arena 
     device_set_state(disk, DEVICE_UNCHECKED, arena_printf(arena, "is not checked: %s", reason), "");
 }
 
-void smart_request(const struct inspection *in, const char *name, StorageDevice *disk)
+void smart_request(struct inspection *in, const char *name, StorageDevice *disk)
 {
     struct smart_query query = {.type = device_type(in, name)};
     if (query.type == NULL) {
@@ -245,29 +320,41 @@ void smart_request(const struct inspection *in, const char *name, StorageDevice 
     } else if (str_eq(block_attribute(in, name, "device/power/runtime_status"), "suspended")) {
         set_unchecked(disk, "it sleeps", in->arena); /* opening its device file would wake it */
     } else {
-        snprintf(query.key, sizeof query.key, "%s", key_of(disk, in->arena));
+        snprintf(query.key, sizeof query.key, "%s", block_smart_key(in, name));
         snprintf(query.path, sizeof query.path, "%s", disk->path);
         /* An open web UI runs the doctor again and again, which must not keep a disk spinning. */
         const bool is_fresh = in->fresh && str_eq(block_attribute(in, name, "queue/rotational"), "0");
-        reading_start(query.key, run_smartctl, &query, sizeof query, is_fresh ? FRESH_MS : INTERVAL_MS);
+        reading_start(reading_key(in, name), run_smartctl, &query, sizeof query, is_fresh ? FRESH_MS : INTERVAL_MS);
     }
 }
 
-void smart_await(const struct inspection *in, StorageDevice *disk, const char *replacement, int64_t deadline_ms)
+void smart_await(struct inspection *in, const struct leaf *leaf, StorageDevice *disk, int64_t deadline_ms)
 {
-    const char *key = key_of(disk, in->arena);
+    const char *key = block_smart_key(in, leaf->name);
     if (device_state_of_name(disk->state) == DEVICE_OK) {
         bool is_late = false;
-        const StorageDevice *outcome = (const StorageDevice *)reading_await(key, deadline_ms, &is_late, in->arena);
+        const StorageDevice *outcome =
+            (const StorageDevice *)reading_await(reading_key(in, leaf->name), deadline_ms, &is_late, in->arena);
         if (is_late || outcome == NULL) {
             set_unchecked(disk, "smartctl has not answered", in->arena);
         } else if (!str_empty(outcome->detail)) {
             set_unchecked(disk, outcome->detail, in->arena);
         }
     }
-    const char *fault = smart_recorded_fault(key, time_unix_ns() / NS_PER_S, in->arena);
-    if (fault != NULL) {
-        device_set_state(disk, DEVICE_FAULTY, fault,
-                         str_eq(fault, TOO_HOT) ? "Improve the cooling of the disk." : replacement);
+    /* The first reading can change the serial number, by which the leader joins the faults of all layers. */
+    block_identify(in, leaf->name, disk);
+    for (size_t i = 0; i < in->report->health->n_devices; i++) {
+        if (str_eq(in->report->health->devices[i]->disk, disk->disk)) {
+            in->report->health->devices[i]->serial = disk->serial;
+        }
+    }
+    const struct smart_fault fault = smart_recorded_fault(key, time_unix_ns() / NS_PER_S, in->arena);
+    const char *counts = describe_counters(key, in->arena);
+    if (fault.text != NULL) {
+        device_set_state(disk, DEVICE_FAULTY,
+                         str_empty(counts) ? fault.text : arena_printf(in->arena, "%s (%s)", fault.text, counts),
+                         fault.fix != NULL ? fault.fix : leaf->replacement);
+    } else if (device_state_of_name(disk->state) == DEVICE_OK && !str_empty(counts)) {
+        disk->detail = arena_printf(in->arena, "is ok, but has had errors earlier (%s)", counts);
     }
 }

@@ -2,6 +2,7 @@
  * advice names devices by their GUIDs, which zpool accepts in every state. See inspection.h. */
 #include "inspection.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,9 @@ static struct vdev parse_vdev(char *line)
     struct vdev vdev;
     for (size_t i = 0; i < WORDS_MAX; i++) {
         line = line != NULL ? line + strspn(line, " \t") : NULL;
-        vdev.words[i] = line != NULL ? strsep(&line, " \t") : "";
+        const bool is_present =
+            line != NULL && (i <= STATE || isdigit((unsigned char)line[0])); /* a spare has no counters */
+        vdev.words[i] = is_present ? strsep(&line, " \t") : "";
     }
     vdev.note = line != NULL ? line + strspn(line, " \t") : "";
     return vdev;
@@ -39,6 +42,14 @@ static const char *find_line(const char *status, const char *label, struct arena
 {
     const char *at = strstr(status, label);
     return at != NULL ? arena_strndup(arena, at + strlen(label), strcspn(at + strlen(label), "\n")) : "";
+}
+
+static void set_rebuilding(const struct inspection *in, StorageDevice *device)
+{
+    const char *pool = device->group;
+    device_set_state(
+        device, DEVICE_REBUILDING, arena_printf(in->arena, "is being rebuilt in the ZFS pool %s", pool),
+        arena_printf(in->arena, "Wait for the end of the copy; \"zpool status %s\" shows its progress.", pool));
 }
 
 static void judge_device(const struct inspection *in, const struct vdev *vdev, const char *replacement,
@@ -67,9 +78,7 @@ static void judge_device(const struct inspection *in, const struct vdev *vdev, c
             arena_printf(in->arena, "%s To keep the disk instead, run \"zpool scrub -w %s\" and \"zpool clear %s\".",
                          replacement, pool, pool));
     } else if (strstr(vdev->note, "resilver") != NULL) {
-        device_set_state(
-            device, DEVICE_REBUILDING, arena_printf(in->arena, "is being rebuilt in the ZFS pool %s", pool),
-            arena_printf(in->arena, "Wait for the end of the copy; \"zpool status %s\" shows its progress.", pool));
+        set_rebuilding(in, device);
     }
 }
 
@@ -90,15 +99,21 @@ static void inspect_device(struct inspection *in, const char *pool, const struct
     device->write_errors = strtoull(vdev->words[WRITE_ERRORS], NULL, 10);
     device->checksum_errors = strtoull(vdev->words[CHECKSUM_ERRORS], NULL, 10);
     judge_device(in, vdev, replacement, device);
+    if (section == NULL && device_state_of_name(device->state) >= DEVICE_FAILED) {
+        /* `zpool replace` refuses a disk that belongs to the pool. */
+        device->fix =
+            arena_printf(in->arena, "%s If the disk was only disconnected, run \"zpool online %s %s\" instead.",
+                         device->fix, pool, guid);
+    }
     if (!has_path || device_state_of_name(device->state) >= DEVICE_FAILED) {
         block_recall(in, place, device); /* its path may name another disk by now */
         return;
     }
     const char *name = block_of_path(in, device->path);
-    block_identify(in, name, device);
-    block_remember(place, device);
     in->depth++;
-    if (name != NULL) {
+    if (name != NULL) { /* an unplugged disk stays ONLINE until ZFS notices, and must keep its identity */
+        block_identify(in, name, device);
+        block_remember(place, device);
         inspect_block(in, name, replacement);
     } else {
         inspect_path(in, device->path);
@@ -152,9 +167,10 @@ static void read_damage(struct inspection *in, const char *pool, const char *sta
 
 void zfs_read_status(struct inspection *in, const char *pool, char *paths, char *guids)
 {
-    const char *section = NULL;
+    const char *section = NULL, *scan = find_line(paths, " scan: ", in->arena);
+    const size_t first = in->report->health->n_devices;
     if (in->depth == 0) {
-        in->report->health->scrub = parse_scrub(find_line(paths, " scan: ", in->arena), in->arena);
+        in->report->health->scrub = parse_scrub(scan, in->arena);
     }
     read_damage(in, pool, paths);
     paths = find_table(paths);
@@ -175,6 +191,10 @@ void zfs_read_status(struct inspection *in, const char *pool, char *paths, char 
                    !str_eq(vdev.words[STATE], "INUSE")) {
             inspect_device(in, pool, &vdev, numbered.words[NAME], section);
         }
+    }
+    /* zpool marks a disk only once data has been copied to it, which can follow a long scan. */
+    if (str_prefix(scan, "resilver in progress") && !inspection_has_fault(in, first)) {
+        set_rebuilding(in, inspection_add(in, "zfs", pool, ""));
     }
 }
 

@@ -56,7 +56,7 @@ def mirror_boots_with_its_newest_disk():
         return member.covey("storage", "volume", "file", "pull", "safe", "files/state", "-", check=check)
 
     def is_degraded():
-        return "missing" in btrfs(member, "device", "usage").lower()
+        return any(device["state"] == "missing" for device in health(member, "safe")["devices"])
     write("on both")
     reboot(member)
     assert read().stdout == "on both" and not is_degraded()
@@ -106,6 +106,25 @@ def mirror_refuses_the_disks_of_another_pool():
     reboot(member, new[0].disconnect, new[1].disconnect)
     fails(member, "existing filesystem", "storage", "create", "safe", "btrfs", mirror, "--recreate")
     assert not os.path.ismount(f"{member.dir}/storage-pools/safe") and fingerprint() == before
+
+
+@test(200)
+@private_scrub_results()
+def mirror_does_not_count_a_reconnected_disk():
+    needs_covey("LXD cannot mirror disks")
+    (member,) = Cluster(1, formed=False)
+    one, two = (Disk(name, 1024, formatted=False) for name in ("one", "two"))
+    member.covey("storage", "create", "safe", "btrfs", f"source=mirror={one.path},{two.path}")
+    reboot(member, two.disconnect)
+    only_disk_incident(member, "is missing")
+    two.connect()
+    incident = only_disk_incident(member, f"does not use it although it is connected again as {two.path}")
+    assert health(member, "safe")["state"] == "degraded"
+    run_advice(" ".join(step["text"] for step in incident["steps"]), "wipefs|btrfs", two.path)
+    wait_until(lambda: not disk_incidents(member), SECONDS, "the end of the incident", every=0.5)
+
+    subprocess.run(["mount", "-o", "remount,ro", f"{member.dir}/storage-pools/safe"], check=True)
+    assert health(member, "safe")["state"] == "healthy"
 
 
 @test(300, cost="long")

@@ -1,5 +1,5 @@
 /* The health of disks, from output that the real programs have written (disk_reports). tests/vm/disk-health creates
- * the same faults. */
+ * the same faults. The inputs in this file follow the formats in those programs' sources. */
 #include "proto/rpc/registry.h"
 #include "server/agent/disks/inspection.h"
 #include "server/agent/disks/readings.h"
@@ -87,7 +87,7 @@ static const char *states_of(const Covey__V1__StorageHealth *health)
 static const char *smart_fault(const char *output, int64_t now_s)
 {
     assert_null(smart_record_output("disk", output, now_s, &arena));
-    return smart_recorded_fault("disk", now_s, &arena);
+    return smart_recorded_fault("disk", now_s, &arena).text;
 }
 
 /* QEMU's disks never fail, so these are its output with another attribute in the place of Reallocated_Sector_Ct. */
@@ -133,7 +133,7 @@ static void smart_silence_keeps_the_verdict(void **state)
     expect_in(smart_record_output("disk", "{\"smart_status\": {\"pass", NOW_S, &arena), "no JSON");
     expect_in(smart_record_output("disk", NULL, NOW_S, &arena), "no JSON");
     records_open(root);
-    expect_in(smart_recorded_fault("disk", NOW_S, &arena), "no longer reliable");
+    expect_in(smart_recorded_fault("disk", NOW_S, &arena).text, "no longer reliable");
 }
 
 static void smart_counters_count_when_they_rise(void **state)
@@ -176,7 +176,101 @@ static void smart_of_scsi_disks(void **state)
     disk = replaced(disk, "\"total_uncorrected_errors\": 9", "\"total_uncorrected_errors\": 10");
     disk = replaced(disk, "\"enabled\": true", "\"enabled\": false");
     expect_in(smart_record_output("disk", disk, NOW_S, &arena), "SMART is off");
-    expect_in(smart_recorded_fault("disk", NOW_S, &arena), "more failed reads");
+    expect_in(smart_recorded_fault("disk", NOW_S, &arena).text, "more failed reads");
+}
+
+static const char *with_failing_attribute(const char *name, const char *when, bool is_prefailure)
+{
+    return arena_printf(&arena,
+                        "{\"smart_status\": {\"passed\": true}, \"ata_smart_attributes\": {\"table\": [{\"id\": 3, "
+                        "\"name\": \"%s\", \"when_failed\": \"%s\", \"flags\": {\"prefailure\": %s}}]}}",
+                        name, when, is_prefailure ? "true" : "false");
+}
+
+static const char *recorded_fix(void)
+{
+    return smart_recorded_fault("disk", NOW_S, &arena).fix;
+}
+
+static void smart_attributes_count_while_they_fail(void **state)
+{
+    expect_in(smart_fault(with_failing_attribute("Spin_Up_Time", "now", true), NOW_S), "failure by Spin_Up_Time");
+    assert_null(recorded_fix());
+    assert_null(smart_fault(with_failing_attribute("Spin_Up_Time", "past", true), NOW_S));
+    assert_null(smart_fault(with_failing_attribute("Power_On_Hours", "now", false), NOW_S));
+    const char *hot = with_failing_attribute("Airflow_Temperature_Cel", "now", false);
+    expect_in(smart_fault(hot, NOW_S), "temperature");
+    expect_in(recorded_fix(), "cooling");
+    expect_in(smart_fault(replaced(hot, "true", "false"), NOW_S), "predicts its own failure");
+}
+
+static const char *with_sense(int code, int qualifier, int defects)
+{
+    return arena_printf(&arena,
+                        "{\"smart_status\": {\"passed\": false, \"scsi\": {\"asc\": %d, \"ascq\": %d}}, "
+                        "\"scsi_grown_defect_list\": %d}",
+                        code, qualifier, defects);
+}
+
+static void smart_warnings_are_no_predictions(void **state)
+{
+    const char *nvme = replaced(recorded("smartctl-nvme.json"), "\"passed\": true", "\"passed\": false");
+    expect_in(smart_fault(replaced(nvme, "\"critical_warning\": 0", "\"critical_warning\": 2"), NOW_S), "temperature");
+    expect_in(smart_fault(with_sense(0x0b, 1, 0), NOW_S), "temperature");
+    expect_in(recorded_fix(), "cooling");
+    expect_in(smart_fault(with_sense(0x0b, 2, 0), NOW_S), "0B/02");
+    expect_in(recorded_fix(), "enclosure");
+    expect_in(smart_fault(with_sense(0x0b, 3, 0), NOW_S), "self-test");
+    assert_null(recorded_fix());
+    expect_in(smart_fault(with_sense(0x5d, 1, 0), NOW_S), "predicts its own failure");
+    expect_in(smart_fault(with_sense(0x0b, 1, 4), NOW_S), "more grown defects");
+    assert_null(recorded_fix());
+}
+
+static void put_disk(const char *name, const char *serial)
+{
+    put_file(arena_printf(&arena, "/sys/class/block/%s/device", name), "serial", serial);
+}
+
+/* The disks are named vdX, so that smartctl is not run. */
+static const StorageDevice *inspect_disk(const char *name, const char *serial, bool passes, int defects)
+{
+    struct inspection in;
+    inspection_begin(&in, root, &arena);
+    const char *output = arena_printf(
+        &arena, "{\"serial_number\": \"%s\", \"smart_status\": {\"passed\": %s}, \"scsi_grown_defect_list\": %d}",
+        serial, passes ? "true" : "false", defects);
+    if (!str_empty(serial)) {
+        assert_null(smart_record_output(block_smart_key(&in, name), output, time(NULL), &arena));
+    }
+    inspect_block(&in, name, "");
+    inspection_end(&in);
+    return in.report->health->devices[0];
+}
+
+static void disks_with_one_serial_number_are_judged_apart(void **state)
+{
+    put_disk("vdy", "0000");
+    put_disk("vdz", "0000");
+    expect_in(inspect_disk("vdz", "TWIN", false, 7)->detail, "predicts its own failure (grown defects: 7)");
+    assert_string_equal(inspect_disk("vdy", "TWIN", true, 0)->state, "unchecked");
+    const StorageDevice *disk = inspect_disk("vdz", "", true, 0);
+    assert_string_equal(disk->state, "faulty");
+    assert_string_equal(disk->serial, "TWIN");
+
+    disk = inspect_disk("vdz", "NEW", true, 9); /* another disk in that bay, whose counter has not risen */
+    assert_string_equal(disk->state, "unchecked");
+    assert_string_equal(disk->serial, "NEW");
+}
+
+static void a_renamed_disk_keeps_its_counters(void **state)
+{
+    put_disk("vdy", "ONE");
+    put_disk("vdz", "TWO");
+    assert_string_equal(inspect_disk("vdy", "ONE", true, 1)->state, "unchecked");
+    put_disk("vdy", "TWO");
+    put_disk("vdz", "ONE");
+    expect_in(inspect_disk("vdz", "ONE", true, 2)->detail, "more grown defects");
 }
 
 static void unchanged_records_are_not_written(void **state)
@@ -270,6 +364,37 @@ static void only_a_reboot_makes_a_scrub_resumable(void **state)
     assert_false(last_report->scrubbing->resumable);
 }
 
+/* ---- md ---- */
+
+/* The state of a mirror whose first device is sound, and whose second has these attributes. */
+static const Covey__V1__StorageHealth *read_md(const char *state, const char *slot, const char *bad_blocks)
+{
+    struct inspection in;
+    put_file("/sys/class/block/md0/md", "level", "raid1\n");
+    put_file("/sys/class/block/md0/md", "raid_disks", "2\n");
+    put_file("/sys/class/block/md0/md/dev-vdy", "state", "in_sync\n");
+    put_file("/sys/class/block/md0/md/dev-vdy", "slot", "0\n");
+    put_file("/sys/class/block/md0/md/dev-vdz", "state", state);
+    put_file("/sys/class/block/md0/md/dev-vdz", "slot", slot);
+    put_file("/sys/class/block/md0/md/dev-vdz", "bad_blocks", bad_blocks);
+    put_disk("vdy", "ONE");
+    put_disk("vdz", "TWO");
+    inspection_begin(&in, root, &arena);
+    inspect_block(&in, "md0", "");
+    inspection_end(&in);
+    return in.report->health;
+}
+
+static void md_members(void **state)
+{
+    assert_string_equal(read_md("in_sync\n", "1\n", "")->state, "healthy");
+    assert_string_equal(read_md("faulty\n", "none\n", "")->devices[1]->state, "failed");
+    assert_string_equal(read_md("spare\n", "1\n", "")->devices[1]->state, "rebuilding");
+    assert_string_equal(read_md("spare\n", "none\n", "")->devices[2]->state, "missing");
+    assert_string_equal(read_md("in_sync\n", "1\n", "4096 8\n")->devices[1]->state, "faulty");
+    assert_string_equal(read_md("faulty,in_sync,blocked\n", "1\n", "4096 8\n")->devices[1]->state, "faulty");
+}
+
 /* ---- LVM ---- */
 
 static const Covey__V1__StorageHealth *read_lvm(const char *fault, const char *group, bool is_sound)
@@ -300,6 +425,62 @@ static void lvm_reports(void **state)
     health = read_lvm("lost", "wide", false);
     assert_string_equal(health->state, "damaged");
     assert_string_equal(health->devices[0]->fix, "");
+}
+
+static const Covey__V1__StorageHealth *read_volumes(const char *physical, const char *logical)
+{
+    struct inspection in;
+    inspection_begin(&in, root, &arena);
+    const bool is_sound = lvm_read_reports(&in, "vg", physical, logical);
+    inspection_end(&in);
+    assert_int_equal(is_sound, str_eq(in.report->health->state, "healthy"));
+    return in.report->health;
+}
+
+static void lvm_image_on_no_disk(void **state)
+{
+    const Covey__V1__StorageHealth *health =
+        read_volumes("  /dev/vdy|a|\n", "  lv||raid1|rwi-aor-r-|idle|lv_rimage_0(0),lv_rimage_1(0)\n"
+                                        "  [lv_rimage_0]|lv|linear|iwi-aor---||/dev/vdy(1)\n"
+                                        "  [lv_rimage_1]|lv|error|vwi-aor-r-||\n");
+    assert_string_equal(states_of(health), "ok missing");
+    expect_in(health->devices[1]->fix, "\"lvconvert --repair --yes vg/lv NEW-DISK\"");
+}
+
+static void lvm_raid10_is_lost_with_a_pair(void **state)
+{
+    for (int second = 0; second <= 2; second += 2) {
+        const char *logical = "  lv||raid10|rwi-aor-p-|idle|\n";
+        for (int i = 0; i < 4; i++) {
+            logical = arena_printf(&arena, "%s  [lv_rimage_%d]|lv|linear|iwi-aor-%c-||\n", logical, i,
+                                   i == 1 || i == second ? 'p' : '-');
+        }
+        assert_string_equal(read_volumes("  [unknown]|a|missing\n", logical)->state,
+                            second == 0 ? "damaged" : "degraded");
+    }
+}
+
+/* The health of the second image and of its parts is `image` and `part`. */
+static const char *with_integrity(char image, char part, const char *action)
+{
+    return arena_printf(&arena,
+                        "  lv||raid1|rwi-aor-%c-|%s|lv_rimage_0(0),lv_rimage_1(0)\n"
+                        "  [lv_rimage_0]|lv|integrity|gwi-aor---||lv_rimage_0_iorig(0)\n"
+                        "  [lv_rimage_0_imeta]||linear|ewi-ao----||/dev/vdy(9)\n"
+                        "  [lv_rimage_0_iorig]||linear|-wi-ao----||/dev/vdy(1)\n"
+                        "  [lv_rimage_1]|lv|integrity|gwi-aor-%c-||lv_rimage_1_iorig(0)\n"
+                        "  [lv_rimage_1_imeta]||linear|ewi-ao--%c-||/dev/vdz(9)\n"
+                        "  [lv_rimage_1_iorig]||linear|-wi-ao--%c-||/dev/vdz(1)\n",
+                        image, action, image, part, part);
+}
+
+static void lvm_images_with_integrity(void **state)
+{
+    const char *both = "  /dev/vdy|a|\n  /dev/vdz|b|\n", *one = "  /dev/vdy|a|\n  [unknown]|b|missing\n";
+    assert_string_equal(states_of(read_volumes(both, with_integrity('-', '-', "idle"))), "ok ok");
+    assert_string_equal(states_of(read_volumes(both, with_integrity('r', '-', "idle"))), "ok failed");
+    assert_string_equal(states_of(read_volumes(both, with_integrity('-', '-', "recover"))), "ok ok rebuilding");
+    assert_string_equal(read_volumes(one, with_integrity('p', 'p', "idle"))->state, "degraded");
 }
 
 /* ---- ZFS ---- */
@@ -333,6 +514,45 @@ static void zfs_reports(void **state)
 
     health = read_zfs("sound", "missing"); /* a disk has failed between the two commands */
     assert_string_equal(health->state, "unknown");
+}
+
+static const Covey__V1__StorageHealth *read_status(const char *scan, const char *paths, const char *guids)
+{
+    struct inspection in;
+    const char *head = arena_printf(
+        &arena, "  pool: tank\n state: ONLINE\n  scan: %s\nconfig:\n\n\tNAME  STATE  READ WRITE CKSUM\n", scan);
+    inspection_begin(&in, root, &arena);
+    zfs_read_status(&in, "tank", arena_printf(&arena, "%s%s", head, paths), arena_printf(&arena, "%s%s", head, guids));
+    inspection_end(&in);
+    return in.report->health;
+}
+
+static void zfs_resilver_counts_from_its_start(void **state)
+{
+    const char *scan = "resilver in progress since Mon Jan  4 06:42:15 2027", *guids = "\t  11  ONLINE  0  0  0\n";
+    assert_string_equal(states_of(read_status(scan, "\t  /dev/vdy  ONLINE  0  0  0\n", guids)), "ok rebuilding");
+    assert_string_equal(states_of(read_status(scan, "\t  /dev/vdy  ONLINE  0  0  0  (resilvering)\n", guids)),
+                        "rebuilding");
+}
+
+static void zfs_absent_disks(void **state)
+{
+    const Covey__V1__StorageHealth *health =
+        read_status("none requested", "\t  /dev/vdy  REMOVED  0  0  0\n\tspares\n\t  12  UNAVAIL  was /dev/vdz\n",
+                    "\t  11  REMOVED  0  0  0\n\tspares\n\t  12  UNAVAIL  was /dev/vdz\n");
+    assert_string_equal(states_of(health), "missing missing");
+    expect_in(health->devices[0]->fix, "\"zpool online tank 11\"");
+    assert_string_equal(health->devices[1]->path, "/dev/vdz");
+}
+
+static void zfs_disk_keeps_its_identity_until_zfs_misses_it(void **state)
+{
+    StorageDevice known = COVEY__V1__STORAGE_DEVICE__INIT;
+    known.serial = "ONE";
+    block_remember("zfs 11", &known);
+    read_status("", "\t  /dev/vdy  ONLINE  0  0  0\n", "\t  11  ONLINE  0  0  0\n");
+    assert_string_equal(
+        read_status("", "\t  /dev/vdy  UNAVAIL  0  0  0\n", "\t  11  UNAVAIL  0  0  0\n")->devices[0]->serial, "ONE");
 }
 
 /* ---- a disk that hangs ---- */
@@ -380,13 +600,24 @@ int main(void)
         TEST(smart_counters_count_when_they_rise),
         TEST(smart_attributes_count_by_their_names),
         TEST(smart_of_scsi_disks),
+        TEST(smart_attributes_count_while_they_fail),
+        TEST(smart_warnings_are_no_predictions),
+        TEST(disks_with_one_serial_number_are_judged_apart),
+        TEST(a_renamed_disk_keeps_its_counters),
         TEST(unchanged_records_are_not_written),
         TEST(scrub_results),
         TEST(dead_mirror_disk_loses_no_data),
         TEST(read_faults_need_a_spare_copy),
         TEST(only_a_reboot_makes_a_scrub_resumable),
+        TEST(md_members),
         TEST(lvm_reports),
+        TEST(lvm_image_on_no_disk),
+        TEST(lvm_raid10_is_lost_with_a_pair),
+        TEST(lvm_images_with_integrity),
         TEST(zfs_reports),
+        TEST(zfs_resilver_counts_from_its_start),
+        TEST(zfs_absent_disks),
+        TEST(zfs_disk_keeps_its_identity_until_zfs_misses_it),
         TEST(hung_reading_blocks_nobody),
     };
     registry_init();

@@ -11,18 +11,21 @@
 #include "proto/core/cleanup.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
+#include "server/agent/system/sysfs.h"
 #include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <linux/btrfs.h>
 #include <linux/btrfs_tree.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <sys/sysmacros.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -34,6 +37,7 @@ enum {
     BOOT_S = 120,  /* until then, a missing disk may only be slow */
     SLOW_DISK_WAIT_S = 20,
     RECORD_BYTES_MAX = 32,
+    UUID_DIGITS_SIZE = 33,
     SPACES_MAX = 32, /* three types of chunks, in nine profiles */
 };
 
@@ -261,6 +265,41 @@ int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *opt
     return STATUS_OK;
 }
 
+/* ---- the devices of a mounted file system ---- */
+
+uint64_t btrfs_identify(int directory, char uuid[FILE_SYSTEM_ID_SIZE])
+{
+    struct btrfs_ioctl_fs_info_args info = {0};
+    char hex[UUID_DIGITS_SIZE];
+    if (ioctl(directory, BTRFS_IOC_FS_INFO, &info) < 0) {
+        return 0;
+    }
+    hex_encode(info.fsid, sizeof info.fsid, hex);
+    snprintf(uuid, FILE_SYSTEM_ID_SIZE, "%.8s-%.4s-%.4s-%.4s-%.12s", hex, hex + 8, hex + 12, hex + 16, hex + 20);
+    return info.max_id;
+}
+
+/* When udev registers a disk that was missing at the mount, the kernel shows its path and clears `missing`, but does
+ * not open it. A device that is open without `writeable` is a seed, or belongs to a read-only mount. */
+bool btrfs_uses_device(int directory, uint64_t id, const char *path)
+{
+    char uuid[FILE_SYSTEM_ID_SIZE] = "";
+    struct stat file;
+    struct statvfs fs;
+    (void)btrfs_identify(directory, uuid); /* without it, only the path is known */
+    if (path[0] != '/' || sysfs_number("", 0, "/sys/fs/btrfs/%s/devinfo/%" PRIu64 "/missing", uuid, id) != 0) {
+        return false;
+    }
+    if (sysfs_number("", 1, "/sys/fs/btrfs/%s/devinfo/%" PRIu64 "/writeable", uuid, id) != 0) {
+        return true;
+    }
+    if (stat(path, &file) != 0) { /* it may not exist in this mount namespace */
+        return fstatvfs(directory, &fs) == 0 && (fs.f_flag & ST_RDONLY) != 0;
+    }
+    AUTO(free_memory) char *name = sysfs_link("", "/sys/dev/block/%u:%u", major(file.st_rdev), minor(file.st_rdev));
+    return !str_empty(name) && sysfs_exists("", "/sys/fs/btrfs/%s/devices/%s", uuid, name);
+}
+
 /* ---- space ---- */
 
 /* Returns whether there are chunks of mirrored data. */
@@ -298,7 +337,7 @@ bool btrfs_mirror_read_space(int directory, struct btrfs_mirror_space *out)
             continue; /* removed devices leave gaps */
         }
         disks++;
-        if (disk.path[0] != '/') {
+        if (!btrfs_uses_device(directory, id, (const char *)disk.path)) {
             out->is_degraded = true;
             continue;
         }

@@ -16,6 +16,13 @@ int btrfs_mirror_format(const char *pool, const struct mirror_source *mirror, st
  * Returns NOT_FOUND if there is none. */
 int btrfs_mount_disks(const struct pool *pool, const char *uuid, const char *options, struct error *err);
 
+enum { FILE_SYSTEM_ID_SIZE = 37 };
+/* Fills `uuid` for an open directory of a btrfs, and returns the highest ID of its devices. Returns 0 with errno after
+ * a failure. */
+uint64_t btrfs_identify(int directory, char uuid[FILE_SYSTEM_ID_SIZE]);
+/* Whether the mounted file system has opened its device `id`, whose path BTRFS_IOC_DEV_INFO has returned. */
+bool btrfs_uses_device(int directory, uint64_t id, const char *path);
+
 /* The space of a btrfs on two mirrored disks, for one copy of the data. */
 struct btrfs_mirror_space {
     int64_t disk_bytes;        /* of the smallest disk that is present */
