@@ -9,7 +9,7 @@
 
 enum {
     TIMEOUT_S = 300,
-    TIMEOUT_S_MAX = 1200, /* covey-shutdown.service ends after 1800 s */
+    TIMEOUT_S_MAX = 1200, /* covey-shutdown.service ends after 1320 s */
 };
 
 /* If failover cannot be suspended, only this host remains without a problem. An empty list changes nothing. */

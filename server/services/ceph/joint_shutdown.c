@@ -20,7 +20,7 @@ enum {
     CONFIRM_MS = 10 * 1000,
     CONFIRMED_S = 90,           /* a member that has been silent for longer is dead */
     YOUNG_MS = 60 * 1000,       /* the hosts of one UPS begin their shutdowns within this time */
-    WAIT_MS = 25 * 60 * 1000,   /* from the start of the shutdown, which covey-shutdown.service ends after 30 minutes */
+    WAIT_MS = 22 * 60 * 1000,   /* from the start of the shutdown; as long as covey-shutdown.service waits */
     UNMAP_MS = 120 * 1000,      /* unmounting hangs while Ceph does not serve */
     UNMAP_UNANSWERED_MS = 5000, /* if not even the announcement has arrived */
     SILENCES_MAX = 2,           /* an election of the monitors can outlast one question */

@@ -2,6 +2,8 @@
 import contextlib
 import fcntl
 import os
+import pathlib
+import re
 import signal
 import socket
 import subprocess
@@ -436,6 +438,16 @@ def start_waits_for_inherited_lock():
         one.start(wait=False)
         time.sleep(0.3)
     one.wait_ready()
+
+
+@test(30)
+def shutdown_units_leave_time_for_the_unmounts():
+    """The units stop one after the other, and poweroff.target and reboot.target act by force after 30 minutes."""
+    needs_covey("LXD has other units")
+    units = pathlib.Path(program("coveyd")).parent.parent / "lib/systemd/system"
+    limits = [int(re.search(r"^TimeoutStopSec=(\d+)s$", (units / f"{name}.service").read_text(), re.M)[1])
+              for name in ("covey-shutdown", "covey")]
+    assert sum(limits) <= 28 * 60, limits
 
 
 main()
