@@ -567,7 +567,8 @@ def overlay_encryption():
 
 @scenario(HOUR)
 def lan_vlans():
-    in_machine(USER_MODE, script("lan-vlans"))
+    """The user-mode kernel lacks the nftables family that answers probes."""
+    run("env", "COVEY_VM_SLOW_CLOCK=4", script("run"), script("lan-vlans"))
 
 
 @scenario(HOUR)

@@ -12,7 +12,9 @@
 
 #include <arpa/inet.h>
 #include <linux/if_bridge.h>
+#include <linux/if_packet.h>
 #include <net/if.h>
+#include <netinet/if_ether.h>
 #include <poll.h>
 #include <stdcountof.h>
 #include <string.h>
@@ -69,21 +71,25 @@ bool nic_lan__inherit_vlans(const struct device_view *view, const struct device 
 
 /* ---- the announcement ---- */
 
-/* An ARP probe passes every filter and ACL, and changes no neighbor table. */
+/* RARP, as QEMU sends it, passes every filter and ACL. Switches do not count it towards their limits for ARP, which the
+ * start of many instances would exceed. */
 static int send_announcement(void *ud, struct error *err)
 {
     const json_t *part = ud;
-    const struct subnet nobody = {.family = AF_INET};
-    struct neighbor_link link = {.index = (int)if_nametoindex(part_text(part, "interface"))};
-    uint8_t frame[NEIGHBOR_FRAME_BYTES_MAX];
-    AUTO(close_descriptor) const int fd = link.index > 0 ? socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
+    struct ether_arp frame = {.ea_hdr = {htons(ARPHRD_ETHER), htons(ETH_P_IP), ETH_ALEN, 4, htons(ARPOP_RREQUEST)}};
+    const struct sockaddr_ll link = {.sll_family = AF_PACKET,
+                                     .sll_protocol = htons(ETH_P_RARP),
+                                     .sll_ifindex = (int)if_nametoindex(part_text(part, "interface")),
+                                     .sll_halen = ETH_ALEN,
+                                     .sll_addr = {0xff, 0xff, 0xff, 0xff, 0xff, 0xff}};
+    AUTO(close_descriptor) const int fd = link.sll_ifindex > 0 ? socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC, 0) : -1;
     if (fd < 0) {
         return error_errno(err, errno, "Failed to open a socket on %s", part_text(part, "interface"));
     }
-    hwaddr_parse(part_text(part, "hwaddr"), link.hwaddr);
-    const size_t bytes = neighbor_write_query(&link, &nobody, false, frame);
+    hwaddr_parse(part_text(part, "hwaddr"), frame.arp_sha);
+    memcpy(frame.arp_tha, frame.arp_sha, ETH_ALEN);
     for (int i = 0; i < ANNOUNCEMENTS; i++) {
-        neighbor_send(fd, AF_INET, link.index, NULL, frame, bytes);
+        (void)sendto(fd, &frame, sizeof frame, 0, (const struct sockaddr *)&link, sizeof link); /* see announce() */
     }
     return STATUS_OK;
 }
@@ -123,7 +129,11 @@ const struct part_kind announcement_part = {.name = "announcement", .attach = an
 #define SET "{ %s; size %d; flags dynamic, timeout; timeout %dd; }\n"
 
 /* The kernel notes the sender of ARP and neighbor discovery, and the target of duplicate address detection. A separate
- * transaction, which needs Linux 5.16, adds the address in a DHCPACK for this NIC. Neither may prevent a start. */
+ * transaction, which needs Linux 5.16, adds the address in a DHCPACK for this NIC. Neither may prevent a start.
+ *
+ * A DHCP message has its ID at bit 96, the address at 192, the client at 288, and its first option at 1984. That is
+ * mostly its type: 0x350101 for DISCOVER, 02 for OFFER and 05 for ACK. nftables cannot walk the options, and Debian's
+ * kernels read no offset above 255. So the first answer to a request also counts as an ACK, wherever its type is. */
 static void add_address_rules(json_t *nic)
 {
     const char *port = part_text(nic, "host_name");
@@ -145,11 +155,15 @@ static void add_address_rules(json_t *nic)
                port, mac, mac, mac);
     buf_printf(&up, "nft -f - <<'END' || true\ntable netdev covey_%s {\n", port);
     buf_printf(&up, "set leased " SET, "typeof @th,192,32", SEEN_MAX, SEEN_DAYS);
+    buf_printf(&up, "set asked " SET, "typeof @th,96,32", SEEN_MAX, 1);
     buf_printf(&up,
+               "chain asking {\ntype filter hook ingress device \"%s\" priority 11;\n"
+               "udp sport 68 udp dport 67 @th,1984,24 != 0x350101 update @asked { @th,96,32 }\n}\n"
+               "chain answer {\n@th,1984,24 0x350105 update @leased { @th,192,32 }\n"
+               "@th,1984,24 != 0x350102 @th,96,32 @asked delete @asked { @th,96,32 } update @leased { @th,192,32 }\n}\n"
                "chain received {\ntype filter hook egress device \"%s\" priority 10;\n"
-               "udp sport 67 udp dport 68 @th,288,48 0x%s @th,1984,24 0x350105 @th,192,32 != 0 "
-               "update @leased { @th,192,32 }\n}\n}\nEND\n",
-               port, digits);
+               "udp sport 67 udp dport 68 @th,288,48 0x%s @th,192,32 != 0 jump answer\n}\n}\nEND\n",
+               port, port, digits);
     json_object_set_new(nic, "up", json_string(up.data));
     json_object_set_new(nic, "down",
                         json_sprintf("%snft delete table netdev covey_%s || true\n", part_text(nic, "down"), port));

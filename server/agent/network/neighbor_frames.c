@@ -176,10 +176,9 @@ void neighbor_parse(int family, const uint8_t *frame, size_t bytes, struct neigh
 
 static struct sockaddr_ll link_address(int family, int index)
 {
-    return (struct sockaddr_ll){.sll_family = AF_PACKET,
-                                .sll_protocol = htons(family == AF_INET ? ETH_P_ARP : ETH_P_IPV6),
-                                .sll_ifindex = index,
-                                .sll_halen = ETH_ALEN};
+    const uint16_t type = family == AF_PACKET ? ETHERTYPE_ECHO_REQUEST : family == AF_INET ? ETH_P_ARP : ETH_P_IPV6;
+    return (struct sockaddr_ll){
+        .sll_family = AF_PACKET, .sll_protocol = htons(type), .sll_ifindex = index, .sll_halen = ETH_ALEN};
 }
 
 int neighbor_open(int family, int index, bool with_adverts)

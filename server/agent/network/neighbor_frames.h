@@ -6,6 +6,9 @@
 #include "ip_addresses.h"
 
 enum { MAC_BYTES = 6, NEIGHBOR_FRAME_BYTES_MAX = 128 };
+/* With the family AF_PACKET, neighbor_send() sends an echo request, whose contents are free, and neighbor_receive()
+ * fills only the last three fields. These are the two EtherTypes that IEEE 802 leaves to local use. */
+enum { ETHERTYPE_ECHO_REQUEST = 0x88b5, ETHERTYPE_ECHO_REPLY = 0x88b6 };
 
 /* This host's end of a link. */
 struct neighbor_link {

@@ -1,5 +1,5 @@
-/* See paths.h. A probe is a full-sized ARP request, or without IPv4 a neighbor solicitation, which the peer's kernel
- * answers without its daemon. Runs on the watcher's thread. */
+/* See paths.h. A probe is a full-sized ARP request or neighbor solicitation, or on a LAN an echo request. The peer's
+ * kernel answers without its daemon. Runs on the watcher's thread. */
 #include "paths.h"
 
 #include <netinet/in.h>
@@ -48,7 +48,9 @@ static void send_probes(const struct channel *channel, const struct path_round *
     for (size_t i = 0; i < round->count; i++) {
         const struct path *path = &round->paths[i];
         if (is_open(path, channel)) {
-            neighbor_write_query(&path->link, &path->address, true, frame);
+            if (channel->family != AF_PACKET) {
+                neighbor_write_query(&path->link, &path->address, true, frame);
+            }
             neighbor_send(channel->fd, channel->family, path->link.index, path->hwaddr, frame, path->mtu);
         }
     }
@@ -94,14 +96,14 @@ static bool probe(struct path_round *round, int family, int socket)
     return true;
 }
 
-/* The paths outside the host's namespace share one socket, and use IPv4. */
+/* The paths outside the host's namespace share one socket, and use echoes. */
 static bool probe_all(struct path_round *round)
 {
     int other = -1;
     for (size_t i = 0; i < round->count && other < 0; i++) {
         other = round->paths[i].socket;
     }
-    return probe(round, AF_INET, -1) && probe(round, AF_INET6, -1) && (other < 0 || probe(round, AF_INET, other));
+    return probe(round, AF_INET, -1) && probe(round, AF_INET6, -1) && (other < 0 || probe(round, AF_PACKET, other));
 }
 
 /* ---- choosing paths: the lock is held ---- */

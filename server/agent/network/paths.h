@@ -14,7 +14,7 @@ struct path {
     int socket;                /* for a link in another namespace; -1 in the host's */
     struct neighbor_link link; /* this member's end */
     uint8_t hwaddr[MAC_BYTES]; /* of the peer's end */
-    struct subnet address;     /* for which the peer's kernel answers */
+    struct subnet address;     /* for which the peer's kernel answers; only the family AF_PACKET for an echo */
     size_t mtu;
     bool answered;
 };

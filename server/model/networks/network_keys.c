@@ -417,6 +417,9 @@ static const struct config_key rows[] = {
     {"vlan", &vlan_id, NULL, KEY_NEXT_START, "VLAN ID on `parent`.", .only = "macvlan physical"},
     {"vlan.tagged", &vlan_list, NULL, KEY_NEXT_START,
      "VLANs that the NICs of a LAN also receive, with their tags: `5,10-20`.", .only = "physical"},
+    {"probes", &boolean, "true", KEY_LIVE,
+     "Test whether the members of a LAN reach each other. That takes one more MAC address on each switch port.",
+     .only = "physical"},
     {"gvrp", &boolean, "false", KEY_NEXT_START, "Register the VLAN with GVRP.", .only = "macvlan physical"},
     {"network", &uplink_name, NULL, KEY_LIVE,
      "Uplink: a bridge or physical network of the project `default`, or `none`. Default: the only one that the "

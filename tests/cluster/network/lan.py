@@ -1,7 +1,9 @@
 """Instances on a physical network whose parent is a bridge, with real packets. tests/vm/lan-vlans has the VLANs."""
 import json
 import os
+import re
 import socket
+import struct
 import subprocess
 
 import guest_checker
@@ -135,6 +137,49 @@ def lan_of_two_members_blames_neither():
     cluster.router.run("ip", "link", "set", "lan1", "nomaster")
     found = wait_until(lambda: lan_problems(cluster[1]), 3 * SECONDS, "the condition", every=1)
     assert list(found) == ["node2"] and "between node2 and node1" in found["node2"], found
+
+
+# A switch that drops IP and ARP from addresses without a lease. It also counts the frames that switches limit.
+POLICING = """table bridge police {
+  counter requests {}; counter replies {}; counter limited {}; counter broadcasts {}
+  chain ports {
+    type filter hook prerouting priority 0
+    iifname != "lan*" accept
+    ether type 0x88b5 meta length >= 1500 counter name requests
+    ether type 0x88b6 meta length >= 1500 counter name replies
+    ether type arp counter name limited
+    ether daddr 01:80:c2:00:00:00 counter name limited
+    ether daddr ff:ff:ff:ff:ff:ff counter name broadcasts
+    ether type { arp, ip, ip6 } drop
+  }
+}"""
+
+
+@test(200)
+def lan_probes_pass_a_switch_that_polices_its_ports():
+    speed_up()
+    cluster = LanCluster(2)
+    first, second = cluster
+    cluster.router.run("nft", POLICING)
+
+    def count(name):
+        listed = json.loads(cluster.router.run("nft", "-j", "list", "counter", "bridge", "police", name))
+        return listed["nftables"][-1]["counter"]["packets"]
+
+    def probe_ports():
+        return sum(member.shell("ip", "link").count("covey probe of") for member in cluster)
+    wait_until(lambda: count("replies") >= 4, SECONDS, "answers to the probes", every=0.5)
+    assert count("requests") >= 4 and count("broadcasts") == 0 and not lan_problems(first)
+    cluster.create("silent", first, config={"raw.lxc": "lxc.init.cmd = /bin/sleep 1000"})
+    first.covey("start", "silent")
+    wait_until(lambda: count("broadcasts") > 0, SECONDS, "the announcement")
+    assert count("limited") == 0
+
+    cluster.router.run("ip", "link", "set", f"lan{second.index}", "mtu", "1400")
+    wait_until(lambda: lan_problems(first), 3 * SECONDS, "the condition", every=1)
+    assert probe_ports() == 2
+    first.covey("network", "set", NAME, "probes=false")
+    wait_until(lambda: not lan_problems(first) and probe_ports() == 0, SECONDS, "the end of the probes", every=1)
 
 
 @test(200, cost="long")
@@ -340,11 +385,8 @@ def lan_machine_without_agent():
         assert address in listed(member, "vm") and "fd66:" in listed(member, "vm", "6")
 
 
-@test(200, cost="long", needs="machine")
-def lan_announces_machine():
+def start_silent_machine(member):
     """The guest halts at once, and sends nothing."""
-    cluster = LanCluster(1)
-    member = cluster[1]
     machines.allow_emulation(member)
     path = os.path.join(harness.CURRENT.dir, "disk.raw")
     with open(path, "wb") as disk:
@@ -353,7 +395,52 @@ def lan_announces_machine():
     member.covey("import", path, "vm", "-c", "limits.memory=64MiB", "-c", "security.csm=true", "-c",
                  "security.secureboot=false", stdin="")
     member.covey("start", "vm")
+
+
+@test(200, cost="long", needs="machine")
+def lan_announces_machine():
+    cluster = LanCluster(1)
+    start_silent_machine(cluster[1])
     wait_until(lambda: cluster.switch_port(cluster.hwaddr("vm")), SECONDS, "the announcement")
+
+
+DISCOVER, OFFER, REQUEST, ACK = 1, 2, 3, 5
+SEND_FRAME = """import socket, sys
+socket.socket(socket.AF_PACKET, socket.SOCK_RAW).sendto(bytes.fromhex(sys.argv[2]), (sys.argv[1], 0))"""
+
+
+def dhcp_frame(hwaddr, kind, transaction, address, other_options):
+    client, is_answer = bytes.fromhex(hwaddr.replace(":", "")), kind in (OFFER, ACK)
+    message = struct.pack("!BBBxI8x4s8x208sI", 1 + is_answer, 1, 6, transaction, socket.inet_aton(address), client,
+                          0x63825363) + other_options + bytes([53, 1, kind, 255])
+    datagram = struct.pack("!HHH2x", 68 - is_answer, 67 + is_answer, 8 + len(message)) + message
+    packet = struct.pack("!BxH4xBB6x4s", 0x45, 20 + len(datagram), 64, socket.IPPROTO_UDP, b"\xff" * 4) + datagram
+    return b"\xff" * 6 + (b"\2" * 6 if is_answer else client) + b"\x08\x00" + packet
+
+
+@test(200, cost="long", needs="machine")
+def lan_sees_leases_in_any_order_of_options():
+    """The test speaks for the guest through an interface whose frames arrive on the machine's tap."""
+    cluster = LanCluster(1)
+    member = cluster[1]
+    start_silent_machine(member)
+    tap = member.rest.get("/1.0/instances/vm")["config"]["volatile.eth0.host_name"]
+    member.shell("sh", "-ec", f"""ip link add guest up type veth peer name wire; ip link set wire up
+        tc qdisc add dev wire ingress
+        tc filter add dev wire ingress protocol ip u32 match u32 0 0 action mirred ingress redirect dev {tap}""")
+    earlier_options = bytes([1, 4, 255, 255, 255, 0, 15, 40]) + b"x" * 40
+
+    def send(kind, transaction, host=0, options=b""):
+        frame = dhcp_frame(cluster.hwaddr("vm"), kind, transaction, f"{SUBNET}.{host}" if host else "0.0.0.0", options)
+        member.shell("python3", "-c", SEND_FRAME, tap if host else "guest", frame.hex())
+        return [int(one) for one in re.findall(rf"{SUBNET}\.(\d+)", listed(member, "vm"))]
+    send(DISCOVER, 1)
+    assert send(OFFER, 1, 101, earlier_options) == []
+    send(REQUEST, 1)
+    assert send(OFFER, 1, 102) == []
+    assert send(ACK, 1, 101, earlier_options) == [101]
+    assert send(OFFER, 1, 103, earlier_options) == [101], "a second server's late offer counts"
+    assert send(ACK, 2, 104) == [104]
 
 
 @test(120, cost="long")

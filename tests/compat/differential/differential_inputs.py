@@ -391,7 +391,8 @@ MACVLAN = {"parent": ("port1", "a b"), "mtu": MTU, "vlan": VLAN, "gvrp": BOOL, "
            "user.note": WORD, "ipv4.address": ("auto",)}
 PHYSICAL = {
     "parent": ("port1", "a b"), "mtu": MTU[:2], "vlan": VLAN[1:2], "gvrp": BOOL[:2],
-    "vlan.tagged": ("ten",),  # LXD 5.0 lacks the key, so only a value that both refuse can be compared.
+    # LXD 5.0 lacks these keys, so only a value that both refuse can be compared.
+    "vlan.tagged": ("ten",), "probes": ("maybe",),
     "ipv4.gateway": ("192.0.2.1/24", "192.0.2.1"), "ipv6.gateway": ("2001:db8::1/64", "2001:db8::1"),
     "ipv4.ovn.ranges": ("192.0.2.10-192.0.2.20",), "ipv6.ovn.ranges": ("2001:db8::10-2001:db8::20",),
     "ipv4.routes": NETWORKS4[:2], "ipv6.routes": NETWORKS6[:2], "dns.nameservers": IPV4[:2],

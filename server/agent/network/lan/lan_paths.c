@@ -38,28 +38,32 @@ static int64_t probe_mtu(const struct network *network)
 
 /* ---- the condition ---- */
 
+static Advice *advise_other_bridge(const struct network *network, const char *member, struct arena *arena)
+{
+    return ACTION(arena, NETWORK_SET, .name = network->name, .member = member,
+                  .config = {{"parent", .placeholder = "BRIDGE"}});
+}
+
 static void describe_fault(const struct network *network, const struct members *members, struct arena *arena,
                            struct condition *out)
 {
     const struct lan_parent *parent = &((const struct lan *)network->driver_state)->parent;
     const char *host = members->count > 1 ? members->own->name : "the host";
-    const char *target = members->count > 1 ? arena_printf(arena, " --target %s", host) : "";
     if (parent->fault == BRIDGE_MISSING) {
         out->cause = arena_printf(arena, "The bridge %s does not exist on %s", parent->name, host);
         out->advice = advise(arena,
-                             "Create the bridge; \"covey admin bridge-config\" on %s prints its configuration. To "
-                             "use another bridge, run \"covey network set %s%s parent=BRIDGE\".",
-                             host, network->name, target);
+                             "Create the bridge; \"covey admin bridge-config\" on %s prints its configuration. To use "
+                             "another bridge, run %p.",
+                             host, advise_other_bridge(network, members->count > 1 ? host : NULL, arena));
     } else if (parent->fault == BRIDGE_DOWN) {
         out->cause = arena_printf(arena, "The bridge %s is down on %s", parent->name, host);
         out->advice = advise(arena, "Run \"ip link set %s up\" on %s.", parent->name, host);
     } else if (parent->fault == BRIDGE_SMALL_MTU) {
         out->cause = arena_printf(arena, "The bridge %s has the MTU %d on %s, so its NICs do not get the network's %d",
                                   parent->name, (int)parent->mtu, host, (int)probe_mtu(network));
-        out->advice = advise(arena,
-                             "Raise the MTU of the bridge and its ports on %s, or run \"covey network set %s "
-                             "mtu=%d\".",
-                             host, network->name, (int)parent->mtu);
+        out->advice = advise(arena, "Raise the MTU of the bridge and its ports on %s, or run %p.", host,
+                             ACTION(arena, NETWORK_SET, .name = network->name,
+                                    .config = {{"mtu", arena_printf(arena, "%d", (int)parent->mtu)}}));
     } else {
         out->cause = arena_printf(arena, "The bridge %s does not filter VLANs on %s", parent->name, host);
         out->advice = advise(arena,
@@ -87,8 +91,8 @@ static void describe_silence(const struct network *network, const char *own, con
     if (lan->group.has_uplink) {
         out->advice = advise(arena,
                              "Connect %s to a switch port of the same LAN that passes %s from any MAC address. To "
-                             "use another bridge, run \"covey network set %s --target %s parent=BRIDGE\".",
-                             own, frames, network->name, own);
+                             "use another bridge, run %p.",
+                             own, frames, advise_other_bridge(network, own, arena));
     } else {
         out->advice = advise(arena,
                              "Make the LAN's interface a connected port of %s on %s%s%s; \"covey admin "
@@ -131,7 +135,8 @@ static struct path_state *find_state(const struct network *network)
 static void update_port(const struct network *network, const struct members *members)
 {
     struct lan *lan = network->driver_state;
-    const bool wanted = members->own != NULL && members->count > 1 && lan->parent.fault == BRIDGE_USABLE;
+    const bool is_on = network__get(network, "probes") == NULL || network__bool(network, "probes");
+    const bool wanted = is_on && members->own != NULL && members->count > 1 && lan->parent.fault == BRIDGE_USABLE;
     struct lan_port_plan plan = {.network = network->name, .bridge = lan->parent.name};
     struct error err = ERROR_INIT;
     if (wanted) {
@@ -161,8 +166,8 @@ static size_t add_paths(struct network *network, struct path_round *round)
     struct path path = {.network = arena_strdup(&round->arena, network->name),
                         .socket = lan_port_socket(),
                         .link = lan->port.link,
+                        .address.family = AF_PACKET,
                         .mtu = (size_t)probe_mtu(network)};
-    address_parse(LAN_PORT_ADDRESS, &path.address);
     lan_port_drain();
     for (size_t i = 0; i < members.count; i++) {
         if (members.items[i].online && !members.items[i].own) {

@@ -7,9 +7,9 @@
 #include "server/agent/system/sysfs.h"
 #include "server/agent/system/tools.h"
 
+#include <arpa/inet.h>
 #include <fcntl.h>
 #include <linux/if_bridge.h>
-#include <stdcountof.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
@@ -20,21 +20,16 @@ static struct {
     int namespace, socket;
 } ports = {-1, -1};
 
-/* A new namespace inherits the host's IPv4 settings. */
 static int set_up_namespace(void *ud, struct error *err)
 {
-    static const char *const settings[][2] = {{"ipv6/conf/default/disable_ipv6", "1"},
-                                              {"ipv4/conf/all/forwarding", "0"},
-                                              {"ipv4/conf/all/arp_ignore", "0"},
-                                              {"ipv4/conf/default/arp_ignore", "0"}};
     const int bytes = RECEIVE_BUFFER_BYTES;
-    for (size_t i = 0; i < countof(settings); i++) {
-        if (tool__sysctl(settings[i][0], settings[i][1], true, err) != STATUS_OK) {
-            return (int)err->code;
-        }
+    if (tool__sysctl("ipv6/conf/default/disable_ipv6", "1", true, err) != STATUS_OK) {
+        return (int)err->code;
     }
     ports.namespace = open(NETNS_OWN_PATH, O_RDONLY | O_CLOEXEC);
-    ports.socket = ports.namespace >= 0 ? neighbor_open(AF_INET, 0, false) : -1;
+    if (ports.namespace >= 0) {
+        ports.socket = socket(AF_PACKET, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, htons(ETHERTYPE_ECHO_REPLY));
+    }
     if (ports.socket < 0) {
         close_descriptor(&ports.namespace);
         return error_errno(err, errno, "Failed to open a packet socket");
@@ -68,6 +63,25 @@ static int join_vlan(const char *name, const struct lan_port_plan *plan, struct 
     return status;
 }
 
+/* Makes the kernel return each echo request. The table outlives the port, and the network's next port replaces it. */
+static int answer_echoes(const char *path, const char *name, const struct lan_port_plan *plan, struct arena *arena,
+                         struct error *err)
+{
+    const uint8_t *mac = plan->hwaddr;
+    const char *own =
+        arena_printf(arena, "%02x:%02x:%02x:%02x:%02x:%02x", mac[0], mac[1], mac[2], mac[3], mac[4], mac[5]);
+    const char *table =
+        arena_printf(arena, "table netdev port_%02x%02x%02x%02x%02x", mac[1], mac[2], mac[3], mac[4], mac[5]);
+    const char *script =
+        arena_printf(arena,
+                     "%s\ndelete %s\n%s {\nchain requests {\ntype filter hook ingress device \"%s\" priority 0;\n"
+                     "ether daddr %s ether type %d ether daddr set ether saddr ether saddr set %s "
+                     "ether type set %d fwd to \"%s\"\n}\n}\n",
+                     table, table, table, name, own, ETHERTYPE_ECHO_REQUEST, own, ETHERTYPE_ECHO_REPLY, name);
+    const char *const argv[] = {"nsenter", arena_printf(arena, "--net=%s", path), "nft", "-f", "-", NULL};
+    return tool__run(argv, script, NULL, err);
+}
+
 /* A bridge without a MAC address of its own takes the lowest one of its ports, so the host's end gets a high one. */
 static int create_pair(const char *name, const struct lan_port_plan *plan, struct error *err)
 {
@@ -82,12 +96,11 @@ static int create_pair(const char *name, const struct lan_port_plan *plan, struc
         "link set dev %s alias \"covey probe of %s\" master %s\n",
         name, (int)plan->mtu, tail, name, (int)plan->mtu, mac[0], mac[1], tail, path, name, plan->network,
         plan->bridge);
-    const char *inside =
-        arena_printf(&arena, "addr add " LAN_PORT_ADDRESS "/32 dev %s\nlink set dev %s up\n", name, name);
+    const char *inside = arena_printf(&arena, "link set dev %s up\n", name);
     if (link__run_batch(NULL, outside, err) != STATUS_OK ||
         tool__sysctl(arena_printf(&arena, "ipv6/conf/%s/disable_ipv6", name), "1", true, err) != STATUS_OK ||
         (plan->vlan != NULL && join_vlan(name, plan, err) != STATUS_OK) ||
-        link__run_batch(path, inside, err) != STATUS_OK) {
+        answer_echoes(path, name, plan, &arena, err) != STATUS_OK || link__run_batch(path, inside, err) != STATUS_OK) {
         return (int)err->code;
     }
     return TOOL(err, "ip", "link", "set", "dev", name, "up");
@@ -143,7 +156,7 @@ void lan_port_drain(void)
 {
     struct neighbor_message message;
     int frames = 0;
-    while (frames < DRAINED_FRAMES_MAX && neighbor_receive(ports.socket, AF_INET, &message)) {
+    while (frames < DRAINED_FRAMES_MAX && neighbor_receive(ports.socket, AF_PACKET, &message)) {
         frames++;
     }
 }

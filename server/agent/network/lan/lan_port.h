@@ -9,9 +9,6 @@
 
 #include <net/if.h>
 
-/* The address of every port. RFC 7600 reserves it for hosts without one, so no other host asks for it. */
-#define LAN_PORT_ADDRESS "192.0.0.8"
-
 struct lan_port {
     char name[IF_NAMESIZE]; /* of both ends; empty without a port */
     struct neighbor_link link;

@@ -155,8 +155,8 @@ static int adopt_parent(struct network *now, const struct network *before, const
                         struct error *err)
 {
     struct lan *lan = now->driver_state;
-    if (has_changed(now, before, "vlan") || has_changed(now, before, "mtu") || !is_same_parent(parent, &lan->parent) ||
-        has_lost_port(lan)) {
+    if (has_changed(now, before, "vlan") || has_changed(now, before, "mtu") || has_changed(now, before, "probes") ||
+        !is_same_parent(parent, &lan->parent) || has_lost_port(lan)) {
         if (lan_port_delete(&lan->port, err) != STATUS_OK) {
             return (int)err->code;
         }
