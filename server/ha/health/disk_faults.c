@@ -1,4 +1,5 @@
-/* See disk_faults.h. The texts have no counters, because every change of a condition is a write. */
+/* See disk_faults.h. Every change of a condition is a write, so the texts have only the counters of SMART, which is
+ * read rarely. */
 #include "disk_faults.h"
 
 #include "damage_owners.h"
