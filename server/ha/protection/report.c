@@ -148,8 +148,8 @@ static void find_backup(struct report *in)
         try_target(in, own);
     }
     const struct instance *instance = in->now.instance;
-    if (in->backup.created_ns > 0 ||
-        (!backup_is_stored(STORED_INSTANCE, instance->id) && !backup_has_name(instance->project, instance->name))) {
+    if (in->backup.created_ns > 0 || (!backup_is_stored(STORED_INSTANCE, instance->id) &&
+                                      backup_newest_stored_ns(STORED_INSTANCE, instance->id) == 0)) {
         return;
     }
     const size_t count = bucket_target_names(in->arena, &names);

@@ -65,10 +65,6 @@ int newer_copies_add_lost(struct sql *sql, const struct instance *instance, int6
 
 /* ---- backups ---- */
 
-#define IS_RESTORED(table)                                                                                             \
-    "SELECT count(*) FROM " table " WHERE id = ?1 AND creation_date <= ?2 AND NOT EXISTS (SELECT 1 FROM " table        \
-    " WHERE id = ?3)"
-
 /* Times decide only where lineages cannot. */
 int newest_backup_compare(struct sql *sql, struct backup_place_key one, struct backup_place_key other,
                           struct arena *arena, bool *is_newer, struct error *err)
@@ -85,12 +81,12 @@ int newest_backup_compare(struct sql *sql, struct backup_place_key one, struct b
     return STATUS_OK;
 }
 
-static int choose_among_targets(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
-                                struct newest_backup *out, struct error *err)
+int newest_backup_find(struct sql *sql, enum stored_kind kind, int64_t id, struct arena *arena,
+                       struct newest_backup *out, struct error *err)
 {
     struct newest_backup *backups = NULL;
-    const int64_t volume = name->kind == STORED_VOLUME ? id : 0, instance = volume == 0 ? id : 0;
-    const size_t count = inventory_list_newest(name->kind, id, name->name, arena, &backups);
+    const int64_t volume = kind == STORED_VOLUME ? id : 0, instance = volume == 0 ? id : 0;
+    const size_t count = inventory_list_newest(kind, id, arena, &backups);
     *out = count > 0 ? backups[0] : (struct newest_backup){};
     for (size_t i = 1; i < count; i++) {
         bool is_newer = false;
@@ -101,27 +97,6 @@ static int choose_among_targets(struct sql *sql, const struct stored_name *name,
         }
         *out = is_newer ? backups[i] : *out;
     }
-    return STATUS_OK;
-}
-
-/* A restored object has a new ID, but the name and the creation time of its original, which no longer exists. */
-int newest_backup_find(struct sql *sql, const struct stored_name *name, int64_t id, struct arena *arena,
-                       struct newest_backup *out, struct error *err)
-{
-    int64_t original = 0, is_restored = 0;
-    if (choose_among_targets(sql, name, id, arena, out, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    const struct newest_backup named = out->target == NULL ? inventory_find_by_name(name, &original, arena) : *out;
-    if (out->target != NULL || named.target == NULL) {
-        return STATUS_OK;
-    }
-    if (sql_get_int(sql, &is_restored, err,
-                    name->kind == STORED_VOLUME ? IS_RESTORED("storage_volumes") : IS_RESTORED("instances"), "iii", id,
-                    named.created_ms * NS_PER_MS, original) != STATUS_OK) {
-        return (int)err->code;
-    }
-    *out = is_restored != 0 ? named : *out;
     return STATUS_OK;
 }
 
@@ -161,7 +136,7 @@ static int add_backup(struct sql *sql, const struct stored_name *name, int64_t v
     struct newest_backup backup = {};
     char created[TIME_TEXT_SIZE];
     const char *verb = NULL;
-    if (newest_backup_find(sql, name, volume != 0 ? volume : chosen->replica->instance, arena, &backup, err) !=
+    if (newest_backup_find(sql, name->kind, volume != 0 ? volume : chosen->replica->instance, arena, &backup, err) !=
             STATUS_OK ||
         newer_copies_compare_backup(sql, &backup, volume, chosen, arena, &verb, err) != STATUS_OK) {
         return (int)err->code;

@@ -57,8 +57,9 @@ static bool has_data(const struct stored_name *name)
     return name->kind == STORED_INSTANCE || name->kind == STORED_VOLUME;
 }
 
-enum superseded catalog_superseded(const struct live_objects *live, const struct stored_name *backup)
+enum superseded catalog_superseded(const struct live_objects *live, const struct stored *adopted)
 {
+    const struct stored_name *backup = stored_made_as(adopted);
     if (!str_eq(backup->cluster, live->cluster)) {
         return SUPERSEDED_OTHER_CLUSTER;
     }
@@ -72,6 +73,9 @@ enum superseded catalog_superseded(const struct live_objects *live, const struct
     if (same != NULL) {
         return stored_same_name(&same->name, backup) ? SUPERSEDED_NO : SUPERSEDED_RENAMED;
     }
+    if (adopted->made_as != NULL) {
+        return SUPERSEDED_RESTORED;
+    }
     return find_name(live, backup) != NULL ? SUPERSEDED_REPLACED : SUPERSEDED_DELETED;
 }
 
@@ -79,6 +83,7 @@ const char *superseded_name(enum superseded superseded)
 {
     static const char *const names[] = {[SUPERSEDED_NO] = "",
                                         [SUPERSEDED_RENAMED] = "renamed",
+                                        [SUPERSEDED_RESTORED] = "restored",
                                         [SUPERSEDED_REPLACED] = "replaced",
                                         [SUPERSEDED_DELETED] = "deleted",
                                         [SUPERSEDED_RECOVERED] = "recovered",
@@ -197,7 +202,7 @@ static bool is_selected(const struct live_objects *live, const struct cleanup_qu
 {
     const struct stored_name *name = stored_made_as(backup);
     return str_eq(name->cluster, *query->cluster != '\0' ? query->cluster : live->cluster) &&
-           catalog_superseded(live, name) != SUPERSEDED_NO &&
+           catalog_superseded(live, backup) != SUPERSEDED_NO &&
            (matches(query, backup) || matches(query, backup->instance));
 }
 

@@ -23,12 +23,14 @@ struct live_objects live_objects_index(const char *cluster, uint64_t epoch, stru
 enum superseded {
     SUPERSEDED_NO,
     SUPERSEDED_RENAMED,
+    SUPERSEDED_RESTORED,
     SUPERSEDED_REPLACED,
     SUPERSEDED_DELETED,
     SUPERSEDED_RECOVERED,
     SUPERSEDED_OTHER_CLUSTER,
 };
-enum superseded catalog_superseded(const struct live_objects *live, const struct stored_name *backup);
+/* `adopted` is from the result of catalog_adopt(). */
+enum superseded catalog_superseded(const struct live_objects *live, const struct stored *adopted);
 /* The word of the API. */
 const char *superseded_name(enum superseded superseded);
 
@@ -41,7 +43,7 @@ struct adoption {
     void *ud;
 };
 /* Returns a copy of the catalog, in the same order. In the copy, the backups from before a rename, a move or a restore
- * have the name of the present object, and so belong to its history. */
+ * have the name of the present object, and so belong to its history. This alone decides which backups an object has. */
 struct backup_catalog catalog_adopt(const struct backup_catalog *catalog, const struct adoption *adoption,
                                     struct arena *arena);
 

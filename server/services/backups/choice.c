@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "proto/core/time_units.h"
+#include "proto/rpc/response_warnings.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/advice.h"
 #include "server/model/backups/catalog_restore.h"
@@ -94,10 +95,11 @@ int list_stored_backups(struct rpc_call *call, const Covey__V1__ListStoredBackup
     Covey__V1__ListStoredBackupsResponse *out = arena_alloc(arena, sizeof *out);
     covey__v1__list_stored_backups_response__init(out);
     out->backups = arena_alloc(arena, (catalog.count + 1) * sizeof(void *));
-    const enum superseded *marks = superseded_mark(&bucket, &catalog, arena);
     for (; out->n_backups < catalog.count; out->n_backups++) {
         out->backups[out->n_backups] = stored_show(&catalog.backups[out->n_backups], arena);
-        out->backups[out->n_backups]->superseded = (char *)superseded_name(marks[out->n_backups]);
+    }
+    if (!superseded_mark(&bucket, &catalog, out->backups, arena)) {
+        rpc_warn(call, "Some backups may lack their owner, or be marked as replaced. List them again.");
     }
     *response = out;
     return STATUS_OK;

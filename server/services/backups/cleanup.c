@@ -85,8 +85,7 @@ static void show_plan(const struct cleanup *in)
         covey__v1__cleaned_backup__init(one);
         one->backup = stored_show(&listed->backups[i], in->arena);
         one->backup->backup_target = (char *)in->bucket.name;
-        one->backup->superseded =
-            (char *)superseded_name(catalog_superseded(&in->survey.live, &listed->backups[i].name));
+        superseded_show(one->backup, &in->survey.live, &in->survey.adopted.backups[i], in->arena);
         one->deleted = item->is_deleted;
         one->reason = (char *)(item->reason != NULL ? item->reason : "");
         if (item->is_deleted) {

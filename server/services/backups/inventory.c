@@ -2,9 +2,9 @@
 #include "inventory.h"
 
 #include "ages.h"
-#include "listing.h"
 #include "proto/core/speedup.h"
 #include "server/model/backups/copy_age.h"
+#include "superseded.h"
 
 #include "proto/core/time_units.h"
 #include <stdatomic.h>
@@ -29,27 +29,20 @@ struct entry {
     char *failure, *last_contents;
     struct backup_flaw flaw; /* its `sound` points to `last_sound` */
     char *last_sound;
-    int64_t earlier_ms;       /* of the newest backup with this ID in another epoch, */
-    char *earlier_name;       /* and the name in it */
+    int64_t inherited_ms;     /* of its newest backup, if that is from before its restore or the database's */
     int64_t passed_ms;        /* of the last whole backup, if a restore by name would choose a later one */
     bool stores_inconsistent; /* the backup that is being stored */
-    UT_hash_handle hh;
-};
-
-struct named_backup { /* the newest whole backup under a name, of whichever object */
-    char *name;       /* see name_key() */
-    int64_t id, created_ms;
     UT_hash_handle hh;
 };
 
 struct target {
     char *name;
     struct entry *entries;
-    struct named_backup *by_name;
     char *unlisted, *future_key;
     size_t future_count;
     json_t *settings;     /* with which it was listed; NULL before that */
     int64_t listed_at_ms; /* monotonic: when the last successful list began */
+    bool is_partial;      /* that list has not found all restored objects */
     UT_hash_handle hh;
 };
 
@@ -74,30 +67,11 @@ static void entry_destroy(struct entry *entry)
     free(entry->failure);
     free(entry->last_contents);
     free(entry->last_sound);
-    free(entry->earlier_name);
     free(entry);
-}
-
-static char *name_key(const struct stored_name *name)
-{
-    return xasprintf("%s/%s/%s", name->project, name->kind == STORED_VOLUME ? name->pool : "", name->name);
-}
-
-static void forget_names(struct target *target)
-{
-    struct named_backup *one = target->by_name;
-    HASH_CLEAR(hh, target->by_name);
-    while (one != NULL) {
-        struct named_backup *next = one->hh.next;
-        free(one->name);
-        free(one);
-        one = next;
-    }
 }
 
 static void target_destroy(struct target *target)
 {
-    forget_names(target);
     struct entry *entry = target->entries;
     HASH_CLEAR(hh, target->entries);
     while (entry != NULL) {
@@ -177,6 +151,12 @@ static int64_t usable_time_ms(const struct entry *entry)
     return entry != NULL && !copy_is_future(entry->newest_ms * NS_PER_MS, time_unix_ns()) ? entry->newest_ms : 0;
 }
 
+/* Until a restored object gets a backup, the newest one from before counts. */
+static int64_t newest_time_ms(const struct entry *entry)
+{
+    return entry == NULL || usable_time_ms(entry) != 0 ? usable_time_ms(entry) : entry->inherited_ms;
+}
+
 /* ---- what the operations report ---- */
 
 void inventory_note_facts(const struct stored_object *object, bool is_inconsistent)
@@ -243,43 +223,11 @@ bool inventory_take_news(void)
 
 /* ---- reading the catalogs ---- */
 
-struct catalog_read {
-    struct backup_catalog catalog;
-    uint64_t epoch;   /* in other epochs, the same IDs may mean other objects */
-    int64_t began_ms; /* monotonic */
-};
-
-static void take_earlier_backup(struct target *target, const struct stored *backup)
-{
-    struct entry *entry = entry_get(target, backup->name.kind, backup->name.id);
-    if (backup->name.created_ms > entry->earlier_ms) {
-        entry->earlier_ms = backup->name.created_ms;
-        replace_text(&entry->earlier_name, backup->name.name);
-    }
-}
-
-static void take_name(struct target *target, const struct stored_name *name)
-{
-    struct named_backup *one = NULL;
-    char *key = name_key(name);
-    HASH_FIND_STR(target->by_name, key, one);
-    if (one == NULL) {
-        one = xcalloc(1, sizeof *one);
-        one->name = xstrdup(key);
-        HASH_ADD_KEYPTR(hh, target->by_name, one->name, strlen(one->name), one);
-    }
-    if (name->created_ms > one->created_ms) {
-        one->created_ms = name->created_ms;
-        one->id = name->id;
-    }
-    free(key);
-}
-
 /* A restore does not go back past a flawed backup unasked. After a step of the clock, a time may select another one. */
-static void take_passed_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
+static void take_passed_backup(struct target *target, const struct backup_catalog *catalog, const struct stored *backup)
 {
     struct stored **history = NULL;
-    const size_t count = catalog_history(&read->catalog, &backup->name, &history);
+    const size_t count = catalog_history(catalog, &backup->name, &history);
     const int64_t created_ms = backup->name.created_ms;
     if (catalog_choose_among(history, count, INT64_MAX).last != backup &&
         catalog_choose_among(history, count, created_ms + 1).last == backup) {
@@ -288,21 +236,31 @@ static void take_passed_backup(struct target *target, const struct catalog_read 
     }
 }
 
-static void take_backup(struct target *target, const struct catalog_read *read, const struct stored *backup)
+/* The flaws of the backups from before a restore are not those of the restored object. */
+static void take_adopted_backup(struct target *target, const struct backup_catalog *adopted,
+                                const struct stored *backup)
 {
+    if (backup->made_as == NULL || backup->name.kind == STORED_DATABASE || !backup->is_newest || !backup->is_whole ||
+        backup->is_future) {
+        return;
+    }
+    take_passed_backup(target, adopted, backup);
+    if (!stored_same_object(backup->made_as, &backup->name)) {
+        entry_get(target, backup->name.kind, backup->name.id)->inherited_ms = backup->name.created_ms;
+    }
+}
+
+static void take_backup(struct target *target, const struct superseded_survey *survey, const struct stored *backup)
+{
+    if (!str_eq(backup->name.cluster, survey->live.cluster)) {
+        return;
+    }
     if (backup->is_future) {
         target->future_count++;
         replace_text(&target->future_key, backup->key);
     }
-    const bool is_object = backup->name.kind == STORED_INSTANCE || backup->name.kind == STORED_VOLUME;
-    if (is_object && backup->is_newest && backup->is_whole && !backup->is_future) {
-        take_name(target, &backup->name);
-        take_passed_backup(target, read, backup);
-    }
-    const bool is_own = backup->name.kind == STORED_DATABASE || backup->name.epoch == read->epoch;
-    if (!is_own && backup->is_newest && backup->is_whole && !backup->is_future) {
-        take_earlier_backup(target, backup);
-    }
+    /* In other epochs, the same IDs may mean other objects. */
+    const bool is_own = backup->name.kind == STORED_DATABASE || backup->name.epoch == survey->live.epoch;
     if (!is_own || (!backup->is_newest && !backup->is_last_contents)) {
         return;
     }
@@ -312,7 +270,7 @@ static void take_backup(struct target *target, const struct catalog_read *read, 
         replace_text(&entry->last_contents, backup->key);
     }
     if (backup->is_newest) {
-        entry->flaw = catalog_find_flaw(&read->catalog, &backup->name);
+        entry->flaw = catalog_find_flaw(&survey->listed, &backup->name);
         replace_text(&entry->last_sound, entry->flaw.sound);
         entry->flaw.sound = entry->last_sound;
     }
@@ -322,22 +280,26 @@ static void take_backup(struct target *target, const struct catalog_read *read, 
     }
 }
 
-/* Backups that were stored while the target was being listed may be missing from the catalog, so they stay. */
-static void take_catalog(struct target *target, const struct catalog_read *read)
+/* Backups that were stored since `began_ms`, when the list began, may be missing from it, so they stay. */
+static void take_catalog(struct target *target, const struct superseded_survey *survey, int64_t began_ms)
 {
     for (struct entry *entry = target->entries; entry != NULL; entry = entry->hh.next) {
-        if (entry->stored_at_ms < read->began_ms) {
+        if (entry->stored_at_ms < began_ms) {
             entry->stored_at_ms = entry->newest_ms = 0;
         }
         entry->is_listed = false;
-        entry->earlier_ms = entry->passed_ms = 0;
+        entry->inherited_ms = entry->passed_ms = 0;
         entry->flaw = (struct backup_flaw){0};
         replace_text(&entry->last_contents, NULL);
     }
     target->future_count = 0;
-    forget_names(target);
-    for (size_t i = 0; i < read->catalog.count; i++) {
-        take_backup(target, read, &read->catalog.backups[i]);
+    for (size_t i = 0; i < survey->listed.count; i++) {
+        take_backup(target, survey, &survey->listed.backups[i]);
+        take_adopted_backup(target, &survey->adopted, &survey->adopted.backups[i]);
+    }
+    target->is_partial = survey->is_partial;
+    if (survey->is_partial) {
+        inventory_note_change();
     }
     for (const struct entry *entry = target->entries; entry != NULL; entry = entry->hh.next) {
         if (entry->stored_at_ms != 0 && entry->flaw.created_ms != 0 && entry->flaw.created_ms != entry->newest_ms) {
@@ -348,7 +310,7 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
     HASH_CLEAR(hh, target->entries);
     while (entry != NULL) {
         struct entry *next = entry->hh.next;
-        if (entry->is_listed || entry->earlier_ms != 0 || entry->stored_at_ms != 0 || entry->failure != NULL ||
+        if (entry->is_listed || entry->inherited_ms != 0 || entry->stored_at_ms != 0 || entry->failure != NULL ||
             entry->stores_inconsistent) {
             HASH_ADD(hh, target->entries, key, sizeof entry->key, entry);
         } else {
@@ -356,7 +318,7 @@ static void take_catalog(struct target *target, const struct catalog_read *read)
         }
         entry = next;
     }
-    target->listed_at_ms = read->began_ms;
+    target->listed_at_ms = began_ms;
 }
 
 static bool is_outdated(const char *name, const json_t *settings, uint64_t term)
@@ -370,22 +332,11 @@ static bool is_outdated(const char *name, const json_t *settings, uint64_t term)
     return outdated;
 }
 
-static int read_catalog(const struct bucket *bucket, struct arena *arena, struct catalog_read *out, struct error *err)
-{
-    struct stored_name own = {0};
-    out->began_ms = time_mono_ms();
-    if (upload_identify(&own, arena, err) != STATUS_OK) {
-        return (int)err->code;
-    }
-    out->epoch = own.epoch;
-    return listing_read_own(bucket, arena, &out->catalog, err);
-}
-
 /* After a failure, the inventory keeps what the target had before. */
 static void refresh_target(const char *name, uint64_t term, struct arena *arena)
 {
     struct bucket bucket;
-    struct catalog_read read = {0};
+    struct superseded_survey survey;
     struct error err = ERROR_INIT;
     if (bucket_of_target(name, arena, &bucket, ERROR_IGNORED) != STATUS_OK) {
         return; /* the watch reports this for the objects that need the target */
@@ -396,11 +347,12 @@ static void refresh_target(const char *name, uint64_t term, struct arena *arena)
         json_decref(settings);
         return;
     }
-    const int status = read_catalog(&bucket, arena, &read, &err);
+    const int64_t began_ms = time_mono_ms();
+    const int status = superseded_survey_briefly(&bucket, arena, &survey, &err);
     pthread_mutex_lock(&known.lock);
     struct target *target = target_get(name, term);
     if (status == STATUS_OK) {
-        take_catalog(target, &read);
+        take_catalog(target, &survey, began_ms);
     }
     replace_text(&target->unlisted, status != STATUS_OK ? err.text : NULL);
     json_decref(target->settings);
@@ -446,7 +398,7 @@ struct object_state inventory_state_of(const struct stored_object *object, struc
         state.failure = entry != NULL ? copy_text(entry->failure, arena) : NULL;
         state.unlisted = copy_text(target->unlisted, arena);
         state.is_absent = target->listed_at_ms != 0 && target->unlisted == NULL &&
-                          (entry == NULL || (!entry->is_listed && entry->newest_ms == 0 && entry->earlier_ms == 0));
+                          (entry == NULL || (!entry->is_listed && entry->newest_ms == 0 && entry->inherited_ms == 0));
     }
     pthread_mutex_unlock(&known.lock);
     return state;
@@ -465,22 +417,12 @@ bool backup_is_stored(enum stored_kind kind, int64_t id)
     return found;
 }
 
-bool backup_has_name(const char *project, const char *instance)
-{
-    const struct stored_name name = {.kind = STORED_INSTANCE, .project = project, .name = instance};
-    struct arena arena;
-    arena_init(&arena);
-    const bool found = inventory_find_by_name(&name, &(int64_t){0}, &arena).target != NULL;
-    arena_clear(&arena);
-    return found;
-}
-
 int64_t backup_newest_stored_ns(enum stored_kind kind, int64_t id)
 {
     int64_t newest_ms = 0;
     pthread_mutex_lock(&known.lock);
     for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
-        const int64_t time_ms = usable_time_ms(entry_find(target, kind, id));
+        const int64_t time_ms = newest_time_ms(entry_find(target, kind, id));
         newest_ms = time_ms > newest_ms ? time_ms : newest_ms;
     }
     pthread_mutex_unlock(&known.lock);
@@ -507,56 +449,28 @@ bool inventory_has_all_targets(struct arena *arena)
     for (size_t i = 0; i < count && has_all; i++) {
         const struct target *target = NULL;
         HASH_FIND_STR(known.targets, names[i], target);
-        has_all = target != NULL && target->listed_at_ms != 0 && target->unlisted == NULL;
+        has_all = target != NULL && target->listed_at_ms != 0 && target->unlisted == NULL && !target->is_partial;
     }
     pthread_mutex_unlock(&known.lock);
     return has_all;
 }
 
-static struct newest_backup describe_newest(const struct target *target, const struct entry *entry, int64_t created_ms,
-                                            struct arena *arena)
-{
-    const bool is_passed = entry != NULL && entry->passed_ms == created_ms;
-    return (struct newest_backup){arena_strdup(arena, target->name), created_ms, is_passed ? created_ms + 1 : 0};
-}
-
-size_t inventory_list_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena,
-                             struct newest_backup **out)
+size_t inventory_list_newest(enum stored_kind kind, int64_t id, struct arena *arena, struct newest_backup **out)
 {
     size_t count = 0;
     *out = NULL;
     pthread_mutex_lock(&known.lock);
     for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
         const struct entry *entry = entry_find(target, kind, id);
-        int64_t time_ms = usable_time_ms(entry);
-        if (time_ms == 0 && entry != NULL && str_eq(entry->earlier_name, name)) {
-            time_ms = entry->earlier_ms;
-        }
+        const int64_t time_ms = newest_time_ms(entry);
         if (time_ms != 0) {
             *out = arena_grow(arena, *out, count, sizeof **out);
-            (*out)[count++] = describe_newest(target, entry, time_ms, arena);
+            (*out)[count++] = (struct newest_backup){arena_strdup(arena, target->name), time_ms,
+                                                     entry->passed_ms == time_ms ? time_ms + 1 : 0};
         }
     }
     pthread_mutex_unlock(&known.lock);
     return count;
-}
-
-struct newest_backup inventory_find_by_name(const struct stored_name *name, int64_t *id, struct arena *arena)
-{
-    struct newest_backup newest = {0};
-    char *key = name_key(name);
-    pthread_mutex_lock(&known.lock);
-    for (const struct target *target = known.targets; target != NULL; target = target->hh.next) {
-        const struct named_backup *one = NULL;
-        HASH_FIND_STR(target->by_name, key, one);
-        if (one != NULL && one->created_ms > newest.created_ms) {
-            newest = describe_newest(target, entry_find(target, name->kind, one->id), one->created_ms, arena);
-            *id = one->id;
-        }
-    }
-    pthread_mutex_unlock(&known.lock);
-    free(key);
-    return newest;
 }
 
 size_t inventory_list_future(struct arena *arena, struct future_backups **out)

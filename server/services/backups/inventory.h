@@ -37,13 +37,8 @@ struct newest_backup {
     int64_t created_ms;
     int64_t before_ms; /* if later backups are damaged or incomplete: the `before` that selects this one; else 0 */
 };
-/* Lists the object's newest backup in each target that has one. A backup from before a recovery of the database counts
- * if it has both this ID and this name. */
-size_t inventory_list_newest(enum stored_kind kind, int64_t id, const char *name, struct arena *arena,
-                             struct newest_backup **out);
-/* Finds the newest backup of any object that had this kind, project, pool and name, and sets *id to that object's. It
- * knows only the backups that a catalog has listed. */
-struct newest_backup inventory_find_by_name(const struct stored_name *name, int64_t *id, struct arena *arena);
+/* Lists the object's newest backup in each target that has one. Those from before a restore count too. */
+size_t inventory_list_newest(enum stored_kind kind, int64_t id, struct arena *arena, struct newest_backup **out);
 
 struct future_backups {
     const char *target;

@@ -10,7 +10,10 @@
 #include "stored.h"
 
 enum {
-    LEADER_MS = 3000, /* that a list waits for its marks */
+    LEADER_MS = 3000,                /* that a list waits for its marks */
+    BRIEF_MS = 5000,                 /* that a list or a brief survey spends on reading indexes */
+    UNREADABLE_MS = 5 * 60 * 1000,   /* after which those read an index again that has failed */
+    ORIGINS_REMEMBERED_MAX = 100000, /* one for each restored or replaced object */
 };
 
 typedef Covey__Internal__V1__BackupSubjectList SubjectList;
@@ -91,27 +94,105 @@ static struct live_objects index_subjects(const SubjectList *list, struct arena 
     return live_objects_index(list->cluster, list->epoch, objects, list->n_subjects, arena);
 }
 
+/* ---- adoption ---- */
+
+/* A backup never changes, so its index is read once. */
+static struct {
+    pthread_mutex_t lock; /* protects `by_key` */
+    json_t *by_key;       /* the origin, or the negated monotonic time at which the index could not be read */
+} origins = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+struct origin_reading {
+    const struct bucket *bucket;
+    const struct stored_name *heirs;
+    size_t heir_count;
+    struct arena *arena;
+    int64_t until_ms; /* monotonic; 0 for no limit */
+    bool is_partial;
+};
+
+static int64_t fetch_origin(const struct origin_reading *in, const struct stored *backup)
+{
+    json_auto_t *index = NULL;
+    const bool is_read = stored_read_index(in->bucket, backup, in->arena, &index, ERROR_IGNORED) == STATUS_OK;
+    const int64_t origin_ns = is_read ? stored_origin_ns(index) : 0;
+    pthread_mutex_lock(&origins.lock);
+    if (origins.by_key == NULL || json_object_size(origins.by_key) >= ORIGINS_REMEMBERED_MAX) {
+        json_decref(origins.by_key);
+        origins.by_key = json_object();
+    }
+    json_object_set_new(origins.by_key, backup->key, json_integer(origin_ns != 0 ? origin_ns : -time_mono_ms()));
+    pthread_mutex_unlock(&origins.lock);
+    return origin_ns;
+}
+
+/* A backup that cannot be read stays apart, which deletes less. */
+static int64_t read_origin(const struct stored *backup, void *ud)
+{
+    struct origin_reading *in = ud;
+    bool is_wanted = in->heirs == NULL;
+    for (size_t i = 0; i < in->heir_count && !is_wanted; i++) {
+        const struct stored_name *heir = &in->heirs[i];
+        is_wanted =
+            stored_same_name(heir, &backup->name) || (heir->kind == backup->name.kind && heir->id == backup->name.id);
+    }
+    if (!is_wanted) {
+        return 0;
+    }
+    pthread_mutex_lock(&origins.lock);
+    const int64_t known = json_integer_value(json_object_get(origins.by_key, backup->key));
+    pthread_mutex_unlock(&origins.lock);
+    if (known > 0) {
+        return known;
+    }
+    if (in->until_ms != 0 && known < 0 && time_mono_ms() + known < UNREADABLE_MS) {
+        return 0;
+    }
+    if (in->until_ms != 0 && time_mono_ms() >= in->until_ms) {
+        in->is_partial = true;
+        return 0;
+    }
+    return fetch_origin(in, backup);
+}
+
 /* ---- marks ---- */
 
+void superseded_show(Covey__V1__StoredBackup *shown, const struct live_objects *live, const struct stored *adopted,
+                     struct arena *arena)
+{
+    const struct stored_name *owner = &adopted->name;
+    shown->superseded = (char *)superseded_name(catalog_superseded(live, adopted));
+    if (adopted->made_as != NULL) {
+        shown->owner = arena_printf(arena, "%s%s%s", owner->pool, str_empty(owner->pool) ? "" : "/", owner->name);
+        shown->owner_project = (char *)owner->project;
+        shown->newest = adopted->is_newest;
+    }
+}
+
 /* The objects are read after the backups, so the backup of a new object never counts as that of a deleted one. */
-enum superseded *superseded_mark(const struct bucket *bucket, const struct backup_catalog *catalog, struct arena *arena)
+bool superseded_mark(const struct bucket *bucket, const struct backup_catalog *catalog, Covey__V1__StoredBackup **shown,
+                     struct arena *arena)
 {
     const Covey__Internal__V1__ListBackupSubjectsRequest request =
         COVEY__INTERNAL__V1__LIST_BACKUP_SUBJECTS_REQUEST__INIT;
-    enum superseded *marks = arena_alloc(arena, (catalog->count + 1) * sizeof *marks);
     ProtobufCMessage *list = NULL;
     if (catalog->count == 0 ||
         call_own_dispatcher(&(struct rpc_options){.timeout_ms = LEADER_MS}, "covey.internal.v1.BackupSubjects",
                             "ListBackupSubjects", &request.base, &list, arena, ERROR_IGNORED) != STATUS_OK) {
-        return marks;
+        return true;
     }
     const struct live_objects live = index_subjects((const SubjectList *)list, arena);
     struct stored *copies = arena_memdup(arena, catalog->backups, catalog->count * sizeof *copies);
     former_adopt(bucket, copies, catalog->count, arena, ERROR_IGNORED); /* they then count as another cluster's */
+    struct origin_reading reading = {.bucket = bucket, .arena = arena, .until_ms = time_mono_ms() + BRIEF_MS};
+    const struct adoption adoption = {
+        .live = &live, .of_other_clusters = true, .origin_of = read_origin, .ud = &reading};
+    const struct backup_catalog listed = catalog_build(copies, catalog->count, catalog->now_ms, arena);
+    const struct backup_catalog adopted = catalog_adopt(&listed, &adoption, arena);
     for (size_t i = 0; i < catalog->count; i++) {
-        marks[i] = catalog_superseded(&live, &copies[i].name);
+        superseded_show(shown[i], &live, &adopted.backups[i], arena);
     }
-    return marks;
+    return !reading.is_partial;
 }
 
 /* ---- surveys ---- */
@@ -137,35 +218,10 @@ static const char *add_verdicts(const struct bucket *bucket, struct stored *back
     return obstacle;
 }
 
-struct origin_reading {
-    const struct bucket *bucket;
-    const struct stored_name *heirs;
-    size_t heir_count;
-    struct arena *arena;
-};
-
-/* A backup that cannot be read stays apart, which deletes less. */
-static int64_t read_origin(const struct stored *backup, void *ud)
+static int take_survey(struct origin_reading *reading, bool is_brief, struct superseded_survey *out, struct error *err)
 {
-    const struct origin_reading *in = ud;
-    bool is_wanted = in->heirs == NULL;
-    json_t *index = NULL;
-    for (size_t i = 0; i < in->heir_count && !is_wanted; i++) {
-        const struct stored_name *heir = &in->heirs[i];
-        is_wanted =
-            stored_same_name(heir, &backup->name) || (heir->kind == backup->name.kind && heir->id == backup->name.id);
-    }
-    if (!is_wanted || stored_read_index(in->bucket, backup, in->arena, &index, ERROR_IGNORED) != STATUS_OK) {
-        return 0;
-    }
-    const int64_t origin_ns = stored_origin_ns(index);
-    json_decref(index);
-    return origin_ns;
-}
-
-int superseded_survey(const struct bucket *bucket, const struct stored_name *heirs, size_t count, struct arena *arena,
-                      struct superseded_survey *out, struct error *err)
-{
+    const struct bucket *bucket = reading->bucket;
+    struct arena *arena = reading->arena;
     struct stored *backups = NULL;
     size_t backup_count = 0;
     SubjectList *subjects = NULL;
@@ -179,10 +235,23 @@ int superseded_survey(const struct bucket *bucket, const struct stored_name *hei
     out->obstacle = add_verdicts(bucket, backups, backup_count, out->live.cluster, true, arena);
     out->other_obstacle = add_verdicts(bucket, backups, backup_count, out->live.cluster, false, arena);
     out->listed = catalog_build(backups, backup_count, time_unix_ns() / NS_PER_MS, arena);
-    const struct adoption adoption = {.live = &out->live,
-                                      .of_other_clusters = out->other_obstacle == NULL,
-                                      .origin_of = read_origin,
-                                      .ud = &(struct origin_reading){bucket, heirs, count, arena}};
+    const struct adoption adoption = {
+        .live = &out->live, .of_other_clusters = out->other_obstacle == NULL, .origin_of = read_origin, .ud = reading};
+    reading->until_ms = is_brief ? time_mono_ms() + BRIEF_MS : 0;
     out->adopted = catalog_adopt(&out->listed, &adoption, arena);
+    out->is_partial = reading->is_partial;
     return STATUS_OK;
+}
+
+int superseded_survey(const struct bucket *bucket, const struct stored_name *heirs, size_t count, struct arena *arena,
+                      struct superseded_survey *out, struct error *err)
+{
+    struct origin_reading reading = {.bucket = bucket, .heirs = heirs, .heir_count = count, .arena = arena};
+    return take_survey(&reading, false, out, err);
+}
+
+int superseded_survey_briefly(const struct bucket *bucket, struct arena *arena, struct superseded_survey *out,
+                              struct error *err)
+{
+    return take_survey(&(struct origin_reading){.bucket = bucket, .arena = arena}, true, out, err);
 }

@@ -1,6 +1,6 @@
 """Backups from before a rename, a move or a restore stay and are marked. A cleanup or a key deletes them."""
 from grants import holder
-from harness import Cluster, Member, main, needs_covey, refused, test
+from harness import Cluster, Member, main, needs_covey, refused, test, wait_until
 from restic_targets import TARGET, back_up, configure, directory_config
 
 
@@ -134,7 +134,7 @@ def a_key_lets_superseded_backups_expire() -> None:
     error = member.covey("backup", "restore", "off", "shop", check=False).stderr
     assert "--keep-volumes" in error and "--in-place" in error, error
     member.covey("backup", "restore", "off", "shop", "--in-place")
-    assert marks(member) == ["web:deleted", "web:deleted", "shop:replaced"]
+    assert marks(member) == ["web:restored", "web:restored", "shop:restored"]
     nightly(member, "shop", 2)
     assert marks(member) == ["web:deleted", "shop:", "shop:"] and len(marks(member, "volume")) == 3
 
@@ -157,6 +157,37 @@ def the_backups_of_a_lost_cluster_can_be_removed() -> None:
     assert marks(new) == ["web:other-cluster", "web:"]
     new.covey("backup", "clean", "off", "--cluster", cluster[:8], "--yes")
     assert cluster not in {one["cluster"] for one in new.rest.get(f"{TARGET}/backups")}
+
+
+@test(180)
+def all_reports_agree_on_the_backups_of_an_instance() -> None:
+    member, = create_servers(1)
+
+    def reports(name: str) -> set[bool]:
+        metrics = member.rest.request("GET", "/1.0/metrics").body.decode()
+        return {f'covey_copy_age_seconds{{copy="bucket",project="default",name="{name}"' in metrics,
+                member.rest.get(f"/1.0/instances/{name}/protection")["total_loss"]["outcome"] == "manual",
+                any(one.get("owner") == name for one in member.rest.get(f"{TARGET}/backups"))}
+
+    def expect(name: str, has_backup: bool) -> None:
+        wait_until(lambda: reports(name) == {has_backup}, 30, f"agreement on the backups of {name}", every=0.5)
+
+    run(member, "init --empty older")
+    nightly(member, "web")
+    run(member, "delete web", "backup restore off web --in-place")
+    expect("web", True)
+    assert marks(member) == ["web:restored"]
+    assert {one.get("owner") for one in member.rest.get(f"{TARGET}/backups")} >= {"web", "default/data"}
+    nightly(member, "web")
+    listed = sorted(member.rest.get(f"{TARGET}/backups"), key=lambda one: one["order"])
+    assert [one["newest"] for one in listed if one.get("owner") == "web"] == [False, True], listed
+
+    # The namesake is older than the backups, as a restored instance would be.
+    run(member, "delete web", "rename older web", "init --empty other", "backup create off other", "rename other shop")
+    member.restart()
+    expect("shop", True)
+    assert reports("web") == {False} and marks(member)[:2] == ["web:replaced"] * 2
+    assert "/other/" in member.covey("backup", "list", "off", "shop").stdout
 
 
 main()

@@ -301,10 +301,14 @@ static json_t *filter_backups(struct covey_client *client, const json_t *backups
     size_t i = 0;
     json_array_foreach(backups, i, one)
     {
-        const char *own = json_text(one, "project");
-        const bool is_in_project = str_empty(project) || str_eq(own, project) ||
-                                   (str_eq(json_text(one, "kind"), "volume") && str_eq(own, of_volumes));
-        if (is_in_project && (name == NULL || is_named(one, name))) {
+        const bool is_volume = str_eq(json_text(one, "kind"), "volume");
+        const char *wanted = is_volume ? of_volumes : project;
+        const bool is_made_as = (str_empty(project) || str_eq(json_text(one, "project"), project) ||
+                                 str_eq(json_text(one, "project"), wanted)) &&
+                                (name == NULL || is_named(one, name));
+        const bool is_owned = (str_empty(project) || str_eq(json_text(one, "owner_project"), wanted)) &&
+                              (name == NULL || str_eq(json_text(one, "owner"), name));
+        if (is_made_as || is_owned) {
             json_array_append(kept, one);
         }
     }

@@ -9,6 +9,7 @@ const VERDICTS: Record<string, string> = { good: "Good", damaged: "Damaged", unc
 
 const SUPERSEDED: Record<string, string> = {
   renamed: "before a rename or move",
+  restored: "before its restore",
   replaced: "of an earlier one",
   deleted: "of a deleted one",
   recovered: "before a recovery",

@@ -451,16 +451,6 @@ static int switch_over(struct run *run, struct error *err)
     return store_with_volumes_locked(run, err);
 }
 
-/* Until its next backup, the advice about a restored object finds this one by its name, which only a catalog has. */
-static void make_backup_known(const struct recovery *recovery)
-{
-    const struct stored_name *name = &recovery->backup->name;
-    int64_t id = 0;
-    if (!recovery->is_copy && inventory_find_by_name(name, &id, recovery->arena).created_ms < name->created_ms) {
-        inventory_note_change();
-    }
-}
-
 /* The user may not have chosen the member, or seen the plan. */
 static int name_full_member(const struct recovery *recovery, struct error *err)
 {
@@ -479,7 +469,6 @@ static int plan_and_restore(struct run *run, struct error *err)
         return (int)err->code;
     }
     show_plan(run->op, recovery__show(recovery));
-    make_backup_known(recovery);
     for (size_t i = 0; i < recovery->volume_count; i++) {
         struct recovery_volume *part = &recovery->volumes[i];
         if (recovery__restores(part) && fill_volume(run, part, err) != STATUS_OK) {
@@ -495,7 +484,11 @@ static int plan_and_restore(struct run *run, struct error *err)
     if (op_cancelled(run->op)) {
         return error_set(err, STATUS_CANCELLED, "The recovery was cancelled");
     }
-    return switch_over(run, err);
+    const int status = switch_over(run, err);
+    if (status == STATUS_OK && !recovery->is_copy) {
+        inventory_note_change(); /* the restored objects adopt their earlier backups */
+    }
+    return status;
 }
 
 static int attempt(struct run *run, struct error *err)

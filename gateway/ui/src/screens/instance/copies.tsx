@@ -13,7 +13,7 @@ import {
   type ScheduleKeys,
 } from "../../components/schedules";
 import { Writable } from "../../components/writable";
-import { backupTargetOf, useOnlyTarget } from "../../data/backup_targets";
+import { backupTargetOf, useOnlyTarget, useTargetNames } from "../../data/backup_targets";
 import { change, get } from "../../data/api";
 import { MACHINE, formatDuration, formatTime } from "../../data/format";
 import { instanceUrl } from "../../data/instances";
@@ -87,12 +87,17 @@ export function SnapshotsTab({ instance }: Props): JSX.Element {
   );
 }
 
-function TargetBackups({ instance, target }: Props & { target: string }): JSX.Element {
+/** Unless the target gets the instance's schedule, it is shown only if it has backups of the instance. */
+function TargetBackups(props: Props & { target: string; isScheduled: boolean }): JSX.Element | null {
+  const { instance, target, isScheduled } = props;
   const stored = useStoredBackups(viewsServer() ? target : "");
   const { project, name } = instance;
   const isOwn = (backup: StoredBackup): boolean =>
-    backup.kind === "instance" && backup.project === project && backup.name === name;
+    backup.owner_project === project && backup.owner === name;
   const own = new Set(stored.value?.filter(isOwn).map(({ key }) => key));
+  if (!isScheduled && own.size === 0 && !stored.error) {
+    return null;
+  }
   return (
     <Card
       title={`Backups in ${target}`}
@@ -111,7 +116,7 @@ function TargetBackups({ instance, target }: Props & { target: string }): JSX.El
             target={target}
             stored={stored}
             matches={({ key, set }) => own.has(key) || own.has(set)}
-            empty={["No backups under this name", "Each backup includes the attached volumes."]}
+            empty={["No backups of this instance", "Each backup includes the attached volumes."]}
           />
         </Writable>
       ) : (
@@ -123,12 +128,15 @@ function TargetBackups({ instance, target }: Props & { target: string }): JSX.El
 
 export function BackupsTab({ instance }: Props): JSX.Element {
   const target = backupTargetOf(instance.expanded_config, useOnlyTarget());
+  const targets = new Set([target, ...useTargetNames()]);
   const attaches = attachesVolumes(instance.expanded_devices);
   const memberField = useMemberField(attaches ? instance.location : "");
   return (
     <>
       <Schedule instance={instance} kind="Backup" keys={INSTANCE_BACKUP_KEYS} />
-      {target && <TargetBackups instance={instance} target={target} />}
+      {[...targets].filter(Boolean).map((name) => (
+        <TargetBackups key={name} instance={instance} target={name} isScheduled={name === target} />
+      ))}
       <LocalBackups
         url={(suffix, query) => instanceUrl(instance, suffix, query)}
         restoreBackup={(archive, name, member) => importInstance(instance.project, archive, { name, target: member })}
