@@ -226,22 +226,27 @@ void absence__tell(struct story *story)
 
 /* ---- last resorts ---- */
 
-static const char *describe_cost(const struct scene_member *member, struct arena *arena)
+/* `format` has one %s. Empty without names. */
+#define SENTENCE(format, names, arena)                                                                                 \
+    ((names)->count > 0 ? arena_printf(arena, format, name_list_join(names, arena)) : "")
+
+static const char *describe_cost(const struct removal_cost *cost, struct arena *arena)
 {
-    const char *volumes = arena_printf(arena, "the custom volume%s %s", member->local_volumes.count == 1 ? "" : "s",
-                                       name_list_join(&member->local_volumes, arena));
-    const char *replicas =
-        member->replicated.count == 0
-            ? ""
-            : arena_printf(arena, " These instances go back to their replicas, and lose any later changes: %s.",
-                           name_list_join(&member->replicated, arena));
-    if (member->local.count == 0 && member->local_volumes.count == 0) {
-        return arena_printf(arena, "The host can then join again only as a new, empty member.%s", replicas);
+    const char *others =
+        arena_printf(arena, "%s%s%s",
+                     SENTENCE(" These instances go back to their replicas, and lose any later changes: %s.",
+                              &cost->continued, arena),
+                     SENTENCE(" These -lost copies are deleted too: %s.", &cost->lost_copies, arena),
+                     SENTENCE(" For now, the removal is refused because of %s.", &cost->blockers, arena));
+    if (cost->instances.count == 0 && cost->volumes.count == 0) {
+        return arena_printf(arena, "The host can then join again only as a new, empty member.%s", others);
     }
-    const char *instances = name_list_join(&member->local, arena);
+    const char *volumes = arena_printf(arena, "the custom volume%s %s", cost->volumes.count == 1 ? "" : "s",
+                                       name_list_join(&cost->volumes, arena));
     return arena_printf(arena, "That deletes what exists only there: %s%s%s. Only backups can bring that back.%s",
-                        instances, member->local.count > 0 && member->local_volumes.count > 0 ? ", and " : "",
-                        member->local_volumes.count > 0 ? volumes : "", replicas);
+                        name_list_join(&cost->instances, arena),
+                        cost->instances.count > 0 && cost->volumes.count > 0 ? ", and " : "",
+                        cost->volumes.count > 0 ? volumes : "", others);
 }
 
 /* The fix of a suspended failover has the same command, but knows neither the replica nor the lease. */
@@ -321,8 +326,9 @@ void absence__conclude(struct story *story)
     }
     advise_ways_back(story);
     const Advice *removal = ACTION(arena, CLUSTER_REMOVE, .member = member->name, .flags = "force host-is-off");
-    const char *cost = story->scene->has_details ? describe_cost(member, arena)
-                                                 : "That deletes its instances and volumes, unless they have replicas.";
+    const char *cost = story->scene->has_details && !member->has_more_ways
+                           ? describe_cost(&member->cost, arena)
+                           : "That deletes its instances and volumes, unless they have replicas.";
     story__add_step(
         story, story->parts[0],
         last_resort(arena, "If %s is lost for good, switch its host off, and run %p. %s", member->name, removal, cost));

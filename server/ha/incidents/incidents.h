@@ -21,6 +21,13 @@ struct way_back {         /* of an instance or a volume on an offline member */
     bool is_harmless;     /* it is no last resort */
 };
 
+struct removal_cost {                    /* of a forced removal, as in its plan */
+    struct name_list blockers;           /* the instances that prevent it, */
+    struct name_list continued;          /* that fail over, */
+    struct name_list instances, volumes; /* and what it deletes, */
+    struct name_list lost_copies;        /* apart from these */
+};
+
 /* Times are Unix nanoseconds, and 0 if unknown. */
 struct scene_member {
     const char *name;
@@ -35,12 +42,11 @@ struct scene_member {
     bool being_evacuated;               /* likewise */
     bool has_reboot_turn;               /* a rolling reboot will restore it */
     /* These are loaded only for a member that is offline, evacuated, marked or being restored. */
-    struct name_list moved;         /* its instances that are on other members now */
-    struct name_list replicated;    /* those on it that have a replica elsewhere, */
-    struct name_list shared;        /* that are on shared storage, */
-    struct name_list local;         /* and the others */
-    struct name_list local_volumes; /* its custom volumes that do not fail over with an instance */
-    struct way_back *ways;          /* only while it is offline */
+    struct name_list moved;      /* its instances that are on other members now */
+    struct name_list replicated; /* those on it that have a replica elsewhere, */
+    struct name_list shared;     /* and that are on shared storage */
+    struct removal_cost cost;    /* only while it is offline, and incomplete with `has_more_ways` */
+    struct way_back *ways;       /* only while it is offline */
     size_t way_count;
     bool has_more_ways;
 };

@@ -11,7 +11,6 @@
 #include "server/ha/evacuation/rules.h"
 #include "server/ha/replicas/holdings.h"
 #include "server/ha/replicas/replicas.h"
-#include "server/ha/replicas/salvage.h"
 #include "server/model/culprits.h"
 #include "server/model/keys/key_table.h"
 #include "server/model/sql_values.h"
@@ -49,46 +48,38 @@ struct scene scene_begin(struct arena *arena)
 
 /* ---- members ---- */
 
+static void add_name(struct name_list *names, const char *name, struct arena *arena)
+{
+    names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
+    names->items[names->count++] = name;
+}
+
+static const char *name_instance(const char *project, const char *name, struct arena *arena)
+{
+    return str_eq(project, "default") ? arena_strdup(arena, name) : arena_printf(arena, "%s/%s", project, name);
+}
+
 static void add_instance(struct name_list *names, struct sql_stmt *row, struct arena *arena)
 {
-    const char *project = sql_text(row, 0), *name = sql_text(row, 1);
-    names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
-    names->items[names->count++] =
-        str_eq(project, "default") ? arena_strdup(arena, name) : arena_printf(arena, "%s/%s", project, name);
+    add_name(names, name_instance(sql_text(row, 0), sql_text(row, 1), arena), arena);
 }
 
-/* A copy stays until the next update, even if its volume has been detached. */
-static int volume_follows(struct sql *sql, int64_t volume, int64_t instance_id, bool *follows, struct error *err)
+static void add_cost(struct removal_cost *cost, const struct holding *one, struct arena *arena)
 {
-    struct arena scratch;
-    struct instance *instance = NULL;
-    struct followers followers = {0};
-    arena_init(&scratch);
-    int status = instance_load_id(sql, instance_id, &scratch, &instance, err);
-    if (status == STATUS_OK) {
-        status = salvage_list_volumes(sql, instance, &scratch, &followers, err);
+    const char *suffix = str_eq(one->project, "default") ? "" : arena_printf(arena, " (project %s)", one->project);
+    const char *name = one->pool != NULL ? arena_printf(arena, "%s/%s%s", one->pool, one->name, suffix)
+                                         : name_instance(one->project, one->name, arena);
+    if (one->is_protected || one->fate == HOLDING_BLOCKS) {
+        add_name(&cost->blockers, name, arena);
+    } else if (one->fate == HOLDING_FAILS_OVER && one->pool == NULL) {
+        add_name(&cost->continued, name, arena);
+    } else if (one->fate == HOLDING_DELETED) {
+        add_name(one->is_lost_copy   ? &cost->lost_copies
+                 : one->pool != NULL ? &cost->volumes
+                                     : &cost->instances,
+                 name, arena);
     }
-    *follows = false;
-    for (size_t i = 0; status == STATUS_OK && i < followers.count; i++) {
-        *follows = *follows || followers.volumes[i].id == volume;
-    }
-    arena_clear(&scratch);
-    return status;
 }
-
-#define SELECT_VOLUMES                                                                                                 \
-    "SELECT p.name, o.name, v.name, v.id, f.instance_id FROM storage_volumes v"                                        \
-    " JOIN storage_pools o ON o.id = v.storage_pool_id JOIN projects p ON p.id = v.project_id"                         \
-    " LEFT JOIN (" REPLICATED ") f ON f.volume_id = v.id"                                                              \
-    " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " AND NOT o." POOL_REMOTE                                  \
-    " ORDER BY p.name, o.name, v.name"
-/* The volumes that the replicas of the member's instances include on other members. */
-#define REPLICATED                                                                                                     \
-    "SELECT c.storage_volume_id AS volume_id, max(i.id) AS instance_id FROM instances_replicas_parts c"                \
-    " JOIN instances i ON i.id = c.instance_id JOIN instances_replicas r ON r.instance_id = i.id"                      \
-    " AND r.snapshot_id = 0 AND r.node_id = c.node_id AND r.taken_date = c.taken_date"                                 \
-    " WHERE c.kind = 1 AND c.node_id <> ?1 AND i.node_id = ?1 GROUP BY c.storage_volume_id"
-static_assert(PART_VOLUME == 1, "the number in the query");
 
 /* A recovered database may list replicas that no longer exist. */
 static int has_replica(struct sql *sql, int64_t instance, uint64_t home, struct arena *arena, bool *has,
@@ -103,27 +94,6 @@ static int has_replica(struct sql *sql, int64_t instance, uint64_t home, struct 
         *has |= replicas[i].snapshot == 0 && replicas[i].member != home && !replica_is_missing(&replicas[i]);
     }
     return status;
-}
-
-static int read_local_volumes(struct sql *sql, uint64_t member, struct name_list *names, struct arena *arena,
-                              struct error *err)
-{
-    struct sql_stmt *row = sql_query(sql, SELECT_VOLUMES, "i", (int64_t)member);
-    while (sql_next(row)) {
-        bool follows = false;
-        if ((sql_int(row, 4) != 0 && has_replica(sql, sql_int(row, 4), member, arena, &follows, err) != STATUS_OK) ||
-            (follows && volume_follows(sql, sql_int(row, 3), sql_int(row, 4), &follows, err) != STATUS_OK)) {
-            sql_done(row, ERROR_IGNORED);
-            return (int)err->code;
-        }
-        if (!follows) {
-            const char *project = sql_text(row, 0);
-            const char *suffix = str_eq(project, "default") ? "" : arena_printf(arena, " (project %s)", project);
-            names->items = arena_grow(arena, names->items, names->count, sizeof(void *));
-            names->items[names->count++] = arena_printf(arena, "%s/%s%s", sql_text(row, 1), sql_text(row, 2), suffix);
-        }
-    }
-    return sql_done(row, err);
 }
 
 #define SELECT_INSTANCES                                                                                               \
@@ -142,6 +112,7 @@ static int read_ways(struct sql *sql, uint64_t id, struct scene_member *member, 
     member->has_more_ways = holdings.is_cut;
     for (size_t i = 0; i < holdings.count; i++) {
         const struct holding *one = &holdings.items[i];
+        add_cost(&member->cost, one, arena);
         if (one->advice != NULL) {
             const char *url = one->pool == NULL ? instance_url(arena, "instances", one->project, one->name) : "";
             member->ways[member->way_count++] =
@@ -154,8 +125,7 @@ static int read_ways(struct sql *sql, uint64_t id, struct scene_member *member, 
 static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *member, struct arena *arena,
                          struct error *err)
 {
-    if (read_local_volumes(sql, id, &member->local_volumes, arena, err) != STATUS_OK ||
-        (!member->online && read_ways(sql, id, member, arena, err) != STATUS_OK)) {
+    if (!member->online && read_ways(sql, id, member, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     struct sql_stmt *row = sql_query(sql, SELECT_INSTANCES, "is", (int64_t)id, member->name);
@@ -170,7 +140,9 @@ static int read_holdings(struct sql *sql, uint64_t id, struct scene_member *memb
                 sql_done(row, ERROR_IGNORED);
                 return (int)err->code;
             }
-            add_instance(is_replicated ? &member->replicated : &member->local, row, arena);
+            if (is_replicated) {
+                add_instance(&member->replicated, row, arena);
+            }
         }
     }
     return sql_done(row, err);

@@ -6,6 +6,8 @@
 #include "proto/core/time_units.h"
 #include "replicas.h"
 #include "salvage.h"
+#include "server/core/base/data_guard.h"
+#include "server/core/base/quota.h"
 #include "server/model/advice.h"
 #include "server/model/sql_values.h"
 #include "server/model/storage/storage_keys.h"
@@ -37,11 +39,7 @@ static void cover_volume(struct survey *survey, int64_t id, bool fails_over)
 static int find_backup(struct sql *sql, const struct holding *object, struct arena *arena, struct newest_backup *out,
                        struct error *err)
 {
-    const struct stored_name name = {.kind = object->pool != NULL ? STORED_VOLUME : STORED_INSTANCE,
-                                     .project = object->project,
-                                     .pool = object->pool,
-                                     .name = object->name};
-    return newest_backup_find(sql, &name, object->id, arena, out, err);
+    return newest_backup_find(sql, object->pool != NULL ? STORED_VOLUME : STORED_INSTANCE, object->id, arena, out, err);
 }
 
 /* `member` may be NULL. */
@@ -284,13 +282,26 @@ static int examine_volume(struct sql *sql, struct survey *survey, struct holding
 
 /* ---- the list ---- */
 
-enum { COLUMN_ID, COLUMN_PROJECT, COLUMN_POOL, COLUMN_NAME, COLUMN_SHARED, COLUMN_COMPLETE, COLUMN_REPLICATED };
+enum {
+    COLUMN_ID,
+    COLUMN_PROJECT,
+    COLUMN_POOL,
+    COLUMN_NAME,
+    COLUMN_SHARED,
+    COLUMN_COMPLETE,
+    COLUMN_REPLICATED,
+    COLUMN_LOST
+};
 #define SELECT_OBJECTS                                                                                                 \
     "SELECT i.id, p.name, '', i.name, o." POOL_REMOTE ", i.phase = " SQL_PHASE_CREATED ","                             \
-    " EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id), 0 AS is_volume,"                         \
+    " EXISTS (SELECT 1 FROM instances_replicas r WHERE r.instance_id = i.id),"                                         \
+    " EXISTS (SELECT 1 FROM instances_config WHERE instance_id = i.id AND key = '" QUOTA_LEFT "'), 0 AS is_volume,"    \
     " ?2 AND i.power IN ('off', 'stopped') AS can_wait FROM instances i"                                               \
     " JOIN projects p ON p.id = i.project_id LEFT JOIN storage_pools o ON o.id = i.storage_pool_id"                    \
-    " WHERE i.node_id = ?1 UNION ALL SELECT v.id, p.name, o.name, v.name, o." POOL_REMOTE ", 1, 0, 1, 0"               \
+    " WHERE i.node_id = ?1 UNION ALL SELECT v.id, p.name, o.name, v.name, o." POOL_REMOTE ", 1, 0,"                    \
+    " EXISTS (SELECT 1 FROM storage_volumes_config c JOIN instances_config l ON l.key = c.key"                         \
+    " AND l.instance_id = CAST(c.value AS INTEGER) WHERE c.storage_volume_id = v.id AND c.key = '" QUOTA_LEFT          \
+    "'), 1, 0"                                                                                                         \
     " FROM storage_volumes v JOIN projects p ON p.id = v.project_id JOIN storage_pools o ON o.id = v.storage_pool_id"  \
     " WHERE v.node_id = ?1 AND v.type = " SQL_VOLUME_CUSTOM " ORDER BY is_volume, can_wait, 2, 3, 4"
 
@@ -302,7 +313,8 @@ static int examine(struct sql *sql, struct survey *survey, struct sql_stmt *row,
     *object = (struct holding){.id = sql_int(row, COLUMN_ID),
                                .project = arena_strdup(arena, sql_text(row, COLUMN_PROJECT)),
                                .name = arena_strdup(arena, sql_text(row, COLUMN_NAME)),
-                               .pool = str_empty(pool) ? NULL : arena_strdup(arena, pool)};
+                               .pool = str_empty(pool) ? NULL : arena_strdup(arena, pool),
+                               .is_lost_copy = sql_int(row, COLUMN_LOST) != 0};
     if (sql_int(row, COLUMN_COMPLETE) == 0) {
         return STATUS_OK;
     }
@@ -318,7 +330,20 @@ static int examine(struct sql *sql, struct survey *survey, struct sql_stmt *row,
         return (int)err->code;
     }
     const bool has_copy = sql_int(row, COLUMN_REPLICATED) != 0 || backup.target != NULL;
-    return has_copy ? examine_instance(sql, survey, object, err) : STATUS_OK;
+    if (has_copy && examine_instance(sql, survey, object, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    struct error why = ERROR_INIT;
+    if (object->fate != HOLDING_DELETED || object->is_lost_copy ||
+        data_guard_instance(sql, object->id, LOSS_MEMBER, &why) == STATUS_OK) {
+        return STATUS_OK;
+    }
+    object->is_protected = why.cause == CAUSE_PROTECTED;
+    if (!object->is_protected) {
+        *err = why;
+        return (int)err->code;
+    }
+    return STATUS_OK;
 }
 
 int holdings_read(struct sql *sql, struct holdings *out, struct error *err)

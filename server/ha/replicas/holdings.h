@@ -20,6 +20,8 @@ struct holding {
     enum holding_fate fate;
     bool is_automatic; /* healing fails it over, if that is on */
     bool is_harmless;  /* the advice only prepares the way back */
+    bool is_lost_copy;
+    bool is_protected; /* from deletion, so that it blocks the removal although its fate is HOLDING_DELETED */
     Advice *advice;    /* may be NULL */
 };
 

@@ -6,6 +6,7 @@
 #include "holdings.h"
 #include "removal_check.h"
 #include "server/cluster/members.h"
+#include "server/core/base/data_guard.h"
 #include "server/services/backups/inventory.h"
 #include "server/services/instances/admission/nics.h"
 
@@ -40,6 +41,15 @@ static int read_removal(struct sql *sql, void *ud, struct error *err)
         return (int)err->code;
     }
     in->notes = (struct sentences){0};
+    int64_t remaining = 0;
+    if (sql_get_int(sql, &remaining, err, "SELECT count(*) FROM nodes WHERE id <> ?1 AND state <> ?2", "ii",
+                    (int64_t)in->holdings.member, (int64_t)MEMBER_PENDING) != STATUS_OK) {
+        return (int)err->code;
+    }
+    if (remaining == 2 && config_int("cluster.healing_threshold") > 0) {
+        sentences_add(&in->notes,
+                      "Automatic failover ends until a third member joins, because one of two is no majority", arena);
+    }
     struct sql_stmt *row =
         sql_query(sql,
                   "SELECT i.name, p.name, n.name FROM instances_replicas r JOIN instances i ON i.id = r.instance_id"
@@ -58,6 +68,9 @@ static int read_removal(struct sql *sql, void *ud, struct error *err)
 /* Nothing fails over from a member that answers; see replicas_secure(). */
 static const char *outcome_of(const struct holding *object, bool answers)
 {
+    if (object->is_protected) {
+        return "blocks";
+    }
     if (object->fate == HOLDING_MOVES) {
         return answers && object->pool == NULL ? "blocks" : "moves";
     }
@@ -74,6 +87,7 @@ static Covey__V1__RemovalObject *render_object(const struct holding *object, boo
     out->name = object->pool != NULL ? arena_printf(arena, "%s/%s", object->pool, object->name) : (char *)object->name;
     out->project = (char *)object->project;
     out->outcome = (char *)outcome_of(object, answers);
+    out->lost_copy = object->is_lost_copy;
     if (object->advice != NULL && !answers) {
         out->advice = object->advice->text;
         out->actions = object->advice->actions;
@@ -109,7 +123,11 @@ static int get_removal_plan(struct rpc_call *call, const Covey__V1__GetRemovalPl
     }
     plan->objects = arena_alloc(arena, (in.holdings.count + 1) * sizeof(void *));
     for (size_t i = 0; i < in.holdings.count; i++) {
-        plan->objects[plan->n_objects++] = render_object(&in.holdings.items[i], answers, arena);
+        const struct holding *one = &in.holdings.items[i];
+        plan->objects[plan->n_objects++] = render_object(one, answers, arena);
+        if (one->is_protected) {
+            sentences_add(&in.notes, arena_printf(arena, "Instance %s has " DELETE_PROTECTION_KEY, one->name), arena);
+        }
     }
     plan->notes = (char **)in.notes.items;
     plan->n_notes = in.notes.count;

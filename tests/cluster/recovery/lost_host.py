@@ -87,6 +87,8 @@ def lost_host_is_removed():
                  "instance partial prevents the removal", "instance plain is deleted",
                  "volume default/partial extra is deleted", "The replica has its last changes"):
         assert line in plan, plan
+    cost = advice(first, "is lost for good")
+    assert "refused because of db, partial, saved and unwanted" in cost and "later changes: idle." in cost, cost
     fails(first, "--as-is", "replica", "promote", "partial", "--force", "--host-is-off")
     assert "Instance plain uses volume" in follow(first, fails(first, "4 instances", *remove, "--yes"))
     assert "loses its device partial" in follow(first, fails(first, "3 instances", *remove, "--yes"))
@@ -107,6 +109,29 @@ def lost_host_is_removed():
     for path in "containers/plain/rootfs/mark", "custom/default_unwanted-data/mark":
         assert pathlib.Path(home.dir, "storage-pools/default", path).read_text() == "early\n"
     first.covey("stop", "--all", "--force")
+
+
+@test(300, cost="long")
+def the_plan_and_the_incident_name_the_same_costs():
+    first, _, home = start(NO_HEALING | {"cluster.healing_threshold": "3600"})
+    for name in "plain", "old", "saved":
+        create(home, name, count=0)
+    first.covey("backup", "create", "off", "saved")
+    lose(first, home)
+    first.covey("cluster", "give-up", home.name, "old", "--host-is-off", "--yes")
+
+    plan = first.covey("cluster", "remove", "--force", "--dry-run", home.name).stdout
+    for line in ("instance plain is deleted from the cluster", "instance old-lost is a -lost copy",
+                 "Automatic failover ends"):
+        assert line in plan, plan
+    cost = advice(first, "is lost for good")
+    assert "only there: plain and saved." in cost and "-lost copies are deleted too: old-lost." in cost, cost
+
+    for command in (("doctor", "--details"), ("status",),
+                    ("backup", "restore", "off", "saved", "--in-place", "--host-is-off", "--dry-run")):
+        said = first.covey(*command, check=False, env={"TZ": "JST-9"}).stdout
+        assert set(re.findall(r"\d \d\d:\d\d (\w+)", said)) == {"UTC"}, said
+    assert first.members()[home.name]["last_heard_at"] and "last_heard_at" not in first.members()[first.name]
 
 
 @test(500, cost="long")

@@ -275,7 +275,7 @@ def older_database_offers_no_replica_that_was_replaced():
     wait_until(lambda: "No replica of web can start" in first.covey("doctor", "--details", check=False).stdout, SECONDS,
                "the advice", every=1)
     said = first.covey("doctor", "--details", check=False).stdout
-    assert "go back to their replicas" not in said and "only there: web, and the custom volume" in said, said
+    assert "go back to their replicas" not in said and "refused because of web" in said, said
     assert "Nothing to do" in first.admin("recover", stdin="yes\n").stdout
     fails(first, "no longer exists", "replica", "promote", "web", "--as-is", "--host-is-off", "--force")
     restore(cluster, present, first, holder)

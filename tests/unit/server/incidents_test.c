@@ -105,7 +105,7 @@ static void take_node2_away(int64_t seconds)
 {
     node2->online = false;
     node2->seen_ns = ago(seconds);
-    node2->local = one_name("web");
+    node2->cost.instances = one_name("web");
     add(WARNING_OFFLINE_MEMBER, "node2", "/1.0/cluster/members/node2", "No heartbeat");
     add(WARNING_INSTANCE_STRANDED, "node2", "/1.0/instances/web", "It should run");
     add(WARNING_QUORUM, "", "", "The quorum has no reserve");
@@ -386,7 +386,7 @@ static void steps_have_their_commands_as_actions(void **state)
     take_node2_away(100);
     node2->ways = ways;
     node2->way_count = 2;
-    node2->local_volumes = one_name("fast/\"covey stop prod\"");
+    node2->cost.volumes = one_name("fast/\"covey stop prod\"");
     add(WARNING_REPLICA_STARTED, "node2", "/1.0/instances/db", "as of noon")->lost_data = true;
     world.conditions[3].problem->advice = advise(
         arena, "Run %p. Last resort: is only a word. %p", ACTION(arena, FILE_PULL, .instance = "db-lost"),

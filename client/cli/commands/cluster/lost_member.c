@@ -26,8 +26,12 @@ static void print_notes(const json_t *response)
 
 /* ---- remove ---- */
 
-static const char *outcome_text(const char *outcome)
+static const char *outcome_text(const json_t *object)
 {
+    const char *outcome = json_text(object, "outcome");
+    if (str_eq(outcome, "deleted") && json_is_true(json_object_get(object, "lost_copy"))) {
+        return "is a -lost copy, and is deleted with the member";
+    }
     static const char *const texts[][2] = {{"moves", "moves to another member with all its data"},
                                            {"fails-over", "continues from a replica"},
                                            {"deleted", "is deleted from the cluster"},
@@ -56,8 +60,7 @@ static int show_removal(struct covey_client *client, const char *member, bool *n
         const char *name = json_text(one, "name"), *project = json_text(one, "project");
         const bool is_default = str_eq(project, "default");
         line_printf("  %s %s%s%s %s\n", strchr(name, '/') != NULL ? "volume" : "instance", name,
-                    is_default ? "" : " of project ", is_default ? "" : project,
-                    outcome_text(json_text(one, "outcome")));
+                    is_default ? "" : " of project ", is_default ? "" : project, outcome_text(one));
         if (!str_empty(json_text(one, "advice"))) {
             line_printf("    %s\n", json_text(one, "advice"));
         }

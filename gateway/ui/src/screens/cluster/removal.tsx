@@ -23,6 +23,7 @@ const OUTCOMES: Record<string, [text: string, tone: string]> = {
   moves: ["Moves to another member with all its data", "good"],
   "fails-over": ["Continues from a replica", "warn"],
   deleted: ["Is deleted from the cluster", "bad"],
+  "lost-copy": ["Is a -lost copy, and is deleted with the member", ""],
   blocks: ["Prevents the removal", "bad"],
 };
 
@@ -38,8 +39,9 @@ function Notes({ notes }: { notes: string[] }): JSX.Element {
   );
 }
 
-function Fate({ object: { name, project, outcome, advice } }: { object: RemovalObject }): JSX.Element {
-  const [text, tone] = OUTCOMES[outcome] ?? [outcome, ""];
+function Fate({ object }: { object: RemovalObject }): JSX.Element {
+  const { name, project, outcome, advice, lost_copy: isLostCopy } = object;
+  const [text, tone] = OUTCOMES[isLostCopy && outcome === "deleted" ? "lost-copy" : outcome] ?? [outcome, ""];
   return (
     <div class="conditions">
       <strong>
