@@ -37,7 +37,7 @@ static struct {
     struct contact *contacts;
     atomic_bool round_due;  /* the next pass probes all members */
     int64_t round_after_ms; /* when all members are probed next; belongs to the controller thread */
-    bool has_conditions;    /* likewise */
+    uint64_t clean_term;    /* in which the last result was complete and empty, or 0; likewise */
 } reach = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 struct round { /* the probes that run at the same time */
@@ -271,16 +271,25 @@ static void forget_absent(const struct view *view)
     free(ids);
 }
 
+static bool awaits_probe(const Covey__Internal__V1__ViewMember *member)
+{
+    const struct contact contact = read_contact(member->id);
+    return member->online && member->state != MEMBER_PENDING && member->id != daemon_id(the_daemon) &&
+           (contact.probed_ms == 0 || contact.failures > 0);
+}
+
 static void report_conditions(const struct view *view)
 {
     struct arena arena;
     arena_init(&arena);
     struct condition *list = NULL;
     size_t count = 0;
+    bool is_complete = true;
     for (size_t i = 0; i < view->message->n_members; i++) {
         const Covey__Internal__V1__ViewMember *member = view->message->members[i];
         const char *text = member_unreachable_text(member->id, &arena);
         if (text == NULL) {
+            is_complete = is_complete && !awaits_probe(member);
             continue;
         }
         list = arena_grow(&arena, list, count, sizeof *list);
@@ -295,10 +304,11 @@ static void report_conditions(const struct view *view)
             .advice = advise(&arena, "Open TCP port %s in the firewall of %s, and check that %s has this address.",
                              strrchr(member->address, ':') + 1, member->name, member->name)};
     }
-    if (count > 0 || reach.has_conditions) {
-        conditions_replace(WARNING_MEMBER_UNREACHABLE, true, list, count);
+    const uint64_t term = daemon_leading_term(the_daemon);
+    if (count > 0 || reach.clean_term != term) {
+        conditions_replace_so_far(WARNING_MEMBER_UNREACHABLE, list, count, is_complete);
+        reach.clean_term = count == 0 && is_complete ? term : 0;
     }
-    reach.has_conditions = count > 0;
     arena_clear(&arena);
 }
 

@@ -1,6 +1,8 @@
 /* See conditions.h. The conditions are a sorted array, whose length the number of objects bounds. */
 #include "conditions.h"
 
+#include "proto/core/speedup.h"
+
 #include "proto/core/cleanup.h"
 #include "server/model/advice.h"
 
@@ -10,6 +12,8 @@
 #include <string.h>
 
 static_assert(WARNING_KIND_END <= 128, "a set of kinds is two uint64_t");
+
+enum { HANDOVER_MS = 5 * 60 * 1000 }; /* after this long, an incomplete result ends a former leader's warnings too */
 
 struct entry {
     struct condition condition; /* its texts point into `texts` */
@@ -23,6 +27,7 @@ static struct {
     struct entry **entries;
     size_t count;
     bool checked_kinds[2][WARNING_KIND_END]; /* indexed by `by_leader` */
+    int64_t incomplete_ms[WARNING_KIND_END]; /* when this leader got its first incomplete result, or 0 */
 } table = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 static void (*_Atomic watcher)(void);
@@ -166,11 +171,11 @@ void conditions_clear_object(const struct condition *object)
     unlock_and_notify(remove_obsolete());
 }
 
-void conditions_replace(enum warning_kind kind, bool by_leader, const struct condition *list, size_t count)
+static bool replace(enum warning_kind kind, bool by_leader, const struct condition *list, size_t count,
+                    bool is_complete)
 {
-    pthread_mutex_lock(&table.lock);
-    bool changed = !table.checked_kinds[by_leader][kind];
-    table.checked_kinds[by_leader][kind] = true;
+    bool changed = is_complete && !table.checked_kinds[by_leader][kind];
+    table.checked_kinds[by_leader][kind] |= is_complete;
     for (size_t i = 0; i < table.count; i++) {
         const struct condition *one = &table.entries[i]->condition;
         table.entries[i]->obsolete = one->kind == kind && one->by_leader == by_leader;
@@ -182,7 +187,24 @@ void conditions_replace(enum warning_kind kind, bool by_leader, const struct con
             changed = true;
         }
     }
-    unlock_and_notify(remove_obsolete() || changed);
+    return remove_obsolete() || changed;
+}
+
+void conditions_replace(enum warning_kind kind, bool by_leader, const struct condition *list, size_t count)
+{
+    pthread_mutex_lock(&table.lock);
+    unlock_and_notify(replace(kind, by_leader, list, count, true));
+}
+
+void conditions_replace_so_far(enum warning_kind kind, const struct condition *list, size_t count, bool is_complete)
+{
+    covey_assert(condition_kind(kind)->periodic);
+    pthread_mutex_lock(&table.lock);
+    if (table.incomplete_ms[kind] == 0) {
+        table.incomplete_ms[kind] = time_mono_ms();
+    }
+    const bool is_overdue = time_mono_ms() - table.incomplete_ms[kind] >= speedup_shorten(HANDOVER_MS);
+    unlock_and_notify(replace(kind, true, list, count, is_complete || is_overdue));
 }
 
 struct condition_list conditions_list(bool by_leader, struct arena *arena)
@@ -225,6 +247,7 @@ void conditions_end_leadership(void)
 {
     pthread_mutex_lock(&table.lock);
     memset(table.checked_kinds[true], 0, sizeof table.checked_kinds[true]);
+    memset(table.incomplete_ms, 0, sizeof table.incomplete_ms);
     for (size_t i = 0; i < table.count; i++) {
         table.entries[i]->obsolete = table.entries[i]->condition.by_leader;
     }

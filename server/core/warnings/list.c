@@ -302,10 +302,16 @@ static bool is_current(struct sql_stmt *row)
     return kind != NULL && status != WARNING_RESOLVED && !(kind->event && status == WARNING_ACKNOWLEDGED);
 }
 
-static bool is_stored_condition(struct sql_stmt *row)
+static bool is_stored_condition(struct sql_stmt *row, const struct warning_query *query)
 {
-    const int64_t holder = sql_int(row, HOLDER);
-    return is_current(row) && (holder == HOLDER_DATABASE || (holder == HOLDER_MEMBER && sql_int(row, ONLINE) == 0));
+    const int64_t holder = sql_int(row, HOLDER), kind = sql_int(row, KIND);
+    if (!is_current(row)) {
+        return false;
+    }
+    if (holder == HOLDER_LEADER) {
+        return (query->inherited_kinds[kind / 64] >> (kind % 64) & 1) != 0;
+    }
+    return holder == HOLDER_DATABASE || sql_int(row, ONLINE) == 0;
 }
 
 static struct warning_identity read_identity(struct sql_stmt *row, struct arena *arena)
@@ -420,7 +426,7 @@ int warnings_read(struct sql *sql, void *ud, struct error *err)
     struct left_volumes left = {0};
     query->count = 0;
     while (sql_next(row) && list_window_take(query->window, LIST_KEY(sql_text(row, UUID)))) {
-        if (!query->only_stored_conditions || is_stored_condition(row)) {
+        if (!query->only_stored_conditions || is_stored_condition(row, query)) {
             Advice *advice = NULL;
             Covey__V1__Warning *warning = read_warning(row, query->details, &advice, query->arena);
             if (query->details && !str_empty(sql_text(row, LOST_COPY)) &&

@@ -40,6 +40,7 @@ struct warning_query {
     bool details;               /* sets check, description, fix, actions and manual */
     /* Selects the current conditions that no online member has in memory. An acknowledged event is not current. */
     bool only_stored_conditions;
+    uint64_t inherited_kinds[2]; /* with that: also a former leader's, of the kinds with these bits */
     bool with_identities;
     struct list_window *window; /* may be NULL; a page is ordered by UUID */
 

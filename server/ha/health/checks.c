@@ -9,6 +9,7 @@
 #include "option_checks.h"
 #include "server/agent/devices/device_check.h"
 #include "server/agent/devices/outdated_start.h"
+#include "server/agent/network/ovn/ovn_voters.h"
 #include "server/agent/runtimes.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/table_watch.h"
@@ -72,6 +73,7 @@ static void check_own(bool probe)
     check_firewalls(&arena);
     check_loopback(&arena);
     check_subnets(&arena);
+    ovn_voters_check(&arena);
     host_check_starts(the_daemon->host);
     pthread_mutex_unlock(&own_lock);
     arena_clear(&arena);

@@ -48,9 +48,8 @@ static void add_own(struct problems *problems)
     }
 }
 
-static void add_found_as_leader(struct problems *problems)
+static void add_found_as_leader(struct problems *problems, struct condition_list found)
 {
-    const struct condition_list found = conditions_list(true, problems->arena);
     const struct view *view = view_get();
     for (size_t i = 0; i < found.count; i++) {
         const Covey__Internal__V1__ViewMember *member = view_member_by_id(view, found.items[i].member);
@@ -61,15 +60,34 @@ static void add_found_as_leader(struct problems *problems)
     view_unref(view);
 }
 
-static int add_stored(struct problems *problems, struct error *err)
+static bool is_among(const Covey__V1__Problem *one, Covey__V1__Problem *const *list, size_t count)
 {
-    struct warning_query query = {
-        .arena = problems->arena, .details = true, .only_stored_conditions = true, .with_identities = true};
+    for (size_t i = 0; i < count; i++) {
+        if (str_eq(list[i]->check, one->check) && str_eq(list[i]->location, one->location) &&
+            str_eq(list[i]->entity_url, one->entity_url)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* What a former leader has found counts until this one has checked that kind, or has found it again. */
+static int add_stored(struct problems *problems, struct condition_list found, struct error *err)
+{
+    const size_t found_count = problems->count;
+    struct warning_query query = {.arena = problems->arena,
+                                  .details = true,
+                                  .only_stored_conditions = true,
+                                  .inherited_kinds = {found.unchecked_kinds, found.unchecked_high_kinds},
+                                  .with_identities = true};
     if (daemon_read(the_daemon, DB_LOCAL, warnings_read, &query, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < query.count; i++) {
-        *problems_append(problems) = *warning_as_problem(query.list[i], &query.identities[i], problems->arena);
+        const Covey__V1__Problem *one = warning_as_problem(query.list[i], &query.identities[i], problems->arena);
+        if (!condition_kind(query.identities[i].kind)->periodic || !is_among(one, problems->list, found_count)) {
+            *problems_append(problems) = *one;
+        }
     }
     return STATUS_OK;
 }
@@ -80,6 +98,8 @@ int problems_collect(struct problems *problems, bool leads, struct error *err)
     if (!leads) {
         return STATUS_OK;
     }
-    add_found_as_leader(problems);
-    return daemon_phase() != DAEMON_BLOCKED ? add_stored(problems, err) : STATUS_OK; /* its schema may be older */
+    const struct condition_list found = conditions_list(true, problems->arena);
+    add_found_as_leader(problems, found);
+    return daemon_phase() != DAEMON_BLOCKED ? add_stored(problems, found, err)
+                                            : STATUS_OK; /* its schema may be older */
 }

@@ -338,6 +338,24 @@ size_t ovsdb_survey(const struct ovsdb_target *target, struct arena *arena, stru
     return count;
 }
 
+int ovsdb_control(const char *path, const char *command, const char *argument, struct arena *arena, char **out,
+                  struct error *err)
+{
+    const int64_t deadline_ms = time_mono_ms() + OVSDB_SILENCE_MS_MAX;
+    const struct ovsdb_target target = {.addresses = arena_printf(arena, "unix:%s", path)};
+    struct ovsdb *db = xcalloc(1, sizeof *db);
+    json_auto_t *reply = NULL;
+    db->reader.bytes_max = OVSDB_MESSAGE_BYTES_MAX;
+    int status = ovsdb__open(&db->stream, target.addresses, &target, deadline_ms, err);
+    if (status == STATUS_OK) {
+        status = call(db, command, json_pack("[s]", argument), &reply, deadline_ms, err);
+    }
+    const char *text = json_string_value(json_object_get(reply, "result"));
+    *out = text != NULL ? arena_strdup(arena, text) : NULL;
+    ovsdb_close(db);
+    return status;
+}
+
 void ovsdb_close(struct ovsdb *db)
 {
     if (db == NULL) {

@@ -50,6 +50,11 @@ struct ovsdb_server {
  * the target has only one address. The result is in `arena`. */
 size_t ovsdb_survey(const struct ovsdb_target *target, struct arena *arena, struct ovsdb_server **out);
 
+/* Runs a command on the control socket of a local server, as ovs-appctl does, for at most OVSDB_SILENCE_MS_MAX. *out is
+ * its output in `arena`, or NULL if the server has refused it. */
+int ovsdb_control(const char *path, const char *command, const char *argument, struct arena *arena, char **out,
+                  struct error *err);
+
 /* Runs an array of operations as one transaction, and always releases `take_operations`. On success *results, unless
  * `results` is NULL, is an array with one object for each operation, which the caller releases. Errors:
  *   ABORTED              a `wait` operation failed; nothing was changed

@@ -272,6 +272,18 @@ static int call_members(struct round *round, bool eager, struct error *err)
     return status;
 }
 
+/* Whether every member that is online has been called, as far as there is a reason to. */
+static bool has_called_all(const struct round *round)
+{
+    for (size_t i = 0; i < round->count && round->usage.has_networks; i++) {
+        const uint64_t member = round->calls[i].member;
+        if (get_contact(member)->due_ms == 0 && member_online(the_daemon, member)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Only gateways need the uplinks. */
 static void report_uplinks(struct round *round)
 {
@@ -292,7 +304,7 @@ static void report_uplinks(struct round *round)
                            .config = {{"parent", .placeholder = "INTERFACE"}}))};
         }
     }
-    conditions_replace(WARNING_UPLINK, true, lost, count);
+    conditions_replace_so_far(WARNING_UPLINK, lost, count, has_called_all(round));
 }
 
 /* A restarted ovn-controller removes its flows, and cannot make new ones without the southbound database. */
@@ -333,15 +345,19 @@ static void report_stalls(struct round *round)
 {
     struct condition *stalls = arena_alloc(&round->arena, (round->count + 1) * sizeof *stalls);
     size_t count = 0;
+    bool is_complete = round->heartbeat.knows_stall && has_called_all(round);
     if (round->heartbeat.stalled) {
         stalls[count++] = round->heartbeat.condition;
     }
     for (const struct call *call = round->calls; call < round->calls + round->count; call++) {
-        if (get_contact(call->member)->stall.stalled && !round->heartbeat.stalled) {
+        const struct ovn_stall *stall = &get_contact(call->member)->stall;
+        is_complete = is_complete && (stall->stalled || stall->readings == 0);
+        if (stall->stalled && !round->heartbeat.stalled) {
             stalls[count++] = describe_stall(round, call);
         }
     }
-    conditions_replace(WARNING_OVN_STALLED, true, stalls, round->usage.has_networks ? count : 0);
+    const bool is_used = round->usage.has_networks;
+    conditions_replace_so_far(WARNING_OVN_STALLED, stalls, is_used ? count : 0, is_complete || !is_used);
 }
 
 /* The caller holds contacts.lock, and clears round->arena. */
@@ -376,7 +392,8 @@ static int run_round(struct round *round, bool eager, struct error *err)
     const int called = call_members(round, eager, err);
     report_uplinks(round);
     report_stalls(round);
-    conditions_replace(WARNING_OVN_SERVERS, true, round->heartbeat.server_faults, round->heartbeat.server_fault_count);
+    conditions_replace_so_far(WARNING_OVN_SERVERS, round->heartbeat.server_faults, round->heartbeat.server_fault_count,
+                              round->heartbeat.knows_servers || !round->usage.has_networks);
     return called;
 }
 

@@ -18,6 +18,7 @@ static const char *const database_names[] = {[OVN_NORTHBOUND] = "northbound", [O
 
 struct reading {
     uint64_t term;
+    uint64_t count;             /* of readings since the database last failed to answer */
     int64_t delivered, beat_ms; /* beat_ms: when the next number is due */
     struct ovn_stall stall;
     struct error southbound; /* while anything lags: why that database does not answer, if it does not */
@@ -75,9 +76,11 @@ static void take_reading(struct reading *reading, const char *southbound, bool m
                          read_and_beat(db, reading, &err) == STATUS_OK;
     ovsdb_close(db);
     if (!answers) {
-        *reading = (struct reading){.term = reading->term}; /* The reconciler reports an outage. */
+        /* The reconciler reports an outage. It does not end the faults of the servers. */
+        *reading = (struct reading){.term = reading->term, .servers = {reading->servers[0], reading->servers[1]}};
         return;
     }
+    reading->count++;
     reading->southbound = (struct error)ERROR_INIT;
     if (reading->stall.stalled || members_lag) {
         const int status = ovsdb_connect(&targets[OVN_SOUTHBOUND], &db, &err);
@@ -154,9 +157,16 @@ struct ovn_heartbeat ovn_heartbeat_last(struct arena *arena)
             out.southbound_error);
         out.condition.advice = PLAIN_ADVICE(OVN_SOUTHBOUND_FIX);
     }
+    /* The members are compared with the number from the first reading. */
+    out.knows_stall = last.count > 1 && (last.stall.stalled || last.stall.readings == 0);
+    out.knows_servers = last.count > 0;
     for (size_t i = 0; i < OVN_DATABASES; i++) {
-        out.server_fault_count += ovn_servers_describe(&last.servers[i], database_names[i], arena,
-                                                       &out.server_faults[out.server_fault_count]);
+        if (ovn_servers_describe(&last.servers[i], database_names[i], arena,
+                                 &out.server_faults[out.server_fault_count])) {
+            out.server_fault_count++;
+        } else if (last.servers[i].cause[0] != '\0') {
+            out.knows_servers = false;
+        }
     }
     return out;
 }

@@ -21,6 +21,7 @@ struct ovn_heartbeat {
     const char *southbound_error; /* why that database does not answer; NULL if it does, or was not contacted */
     struct condition server_faults[OVN_DATABASES];
     size_t server_fault_count;
+    bool knows_stall, knows_servers; /* there have been enough readings to confirm a fault, or to rule it out */
 };
 
 /* Takes a reading in the background, and sends the next number if one is due. `southbound` is the address that a member

@@ -48,6 +48,12 @@ static const char *describe_loss(const struct ovsdb_server *list, size_t count, 
                               name, lost, count, addresses);
 }
 
+/* A relay has no cluster, and a standalone database an empty one. */
+static bool is_pair(const struct ovsdb_server *list, size_t count)
+{
+    return count == 2 && !str_empty(list[0].cluster) && str_eq(list[0].cluster, list[1].cluster);
+}
+
 void ovn_servers_check(struct ovn_servers *servers, const struct ovsdb_target *target, const char *name,
                        struct arena *arena)
 {
@@ -55,6 +61,13 @@ void ovn_servers_check(struct ovn_servers *servers, const struct ovsdb_target *t
     const size_t count = ovsdb_survey(target, arena, &list);
     servers->is_split = is_split(list, count);
     const char *cause = (servers->is_split ? describe_split : describe_loss)(list, count, name, arena);
+    servers->is_pair = is_pair(list, count);
+    if (servers->is_pair) {
+        cause = arena_printf(arena,
+                             "Only two servers of OVN's %s database are listed. With only two, the loss of "
+                             "either one stops it.",
+                             name);
+    }
     snprintf(servers->cause, sizeof servers->cause, "%s", cause);
     ovn_stall_observe(&servers->loss, 0, *cause != '\0', time_mono_ms());
 }
@@ -71,6 +84,9 @@ bool ovn_servers_describe(const struct ovn_servers *servers, const char *name, s
         out->advice = PLAIN_ADVICE(
             "Run \"systemctl stop ovn-central\" on the host that has founded a new cluster, such as one that "
             "was reinstalled. Then replace it like a dead host, as the manual describes.");
+    } else if (servers->is_pair) {
+        out->advice = PLAIN_ADVICE("Run the databases on three hosts, and list all three in "
+                                   "network.ovn.northbound_connection and in each member's external_ids:ovn-remote.");
     }
     return true;
 }

@@ -10,7 +10,7 @@
 /* What is known about the servers of one database. Zero-initialize it. */
 struct ovn_servers {
     struct ovn_stall loss; /* a server that only restarts is not reported */
-    bool is_split;
+    bool is_split, is_pair;
     char cause[ERROR_TEXT_MAX]; /* "" if the last check has found no fault */
 };
 

@@ -8,6 +8,8 @@
 #include "server/lib/ovsdb/ovsdb.h"
 #include "server/lib/ovsdb/ovsdb_values.h"
 
+#define OVN_RUNDIR "/var/run/ovn"
+
 /* ---- ovn_switch.c ---- */
 
 /* A connection to this host's Open vSwitch, with what it had when the connection was made. */

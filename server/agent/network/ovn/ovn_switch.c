@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #define OVS_RUNDIR "/var/run/openvswitch"
-#define OVN_RUNDIR "/var/run/ovn"
 
 enum { APPLY_MS_MAX = 20 * 1000, REQUEST_MS_MAX = APPLY_MS_MAX + 5 * 1000 };
 

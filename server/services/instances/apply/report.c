@@ -105,7 +105,7 @@ int apply__find_and_report(struct sql *sql, struct reconcile_list *owed, struct 
     if (sql_done(rows, err) != STATUS_OK) {
         return (int)err->code;
     }
-    conditions_replace(WARNING_CHANGE_PENDING, true, conditions, reported);
+    conditions_replace_so_far(WARNING_CHANGE_PENDING, conditions, reported, reported == count);
     last.items = xrealloc(last.items, (count + 1) * sizeof *seen);
     last.count = count;
     if (count > 0) {

@@ -38,6 +38,7 @@ struct round {
     struct mismatch *list; /* sorted by ID */
     size_t count;
     bool is_incomplete; /* a member was not in service */
+    bool is_early;      /* a member that is online has not reported yet, or a mismatch is too recent to judge */
 };
 
 static struct {
@@ -84,6 +85,7 @@ static void keep_mismatches(struct round *round)
         struct mismatch one = round->list[i];
         if (!attach_member_ready(one.member) || attach_member_stopping(one.member)) {
             round->is_incomplete = true;
+            round->is_early = round->is_early || member_online(the_daemon, one.member);
             continue;
         }
         one.code = instance_status(the_daemon, one.member, one.project, one.name, NULL);
@@ -174,6 +176,7 @@ static int examine(struct sql *sql, struct findings_of_round *findings, struct m
     }
     one->power = instance->power;
     one->since_ms = one->power.pending ? time_mono_ms() : find_since(one);
+    findings->round->is_early |= !one->power.pending && time_mono_ms() - one->since_ms < UNEXPLAINED_MS;
     const char *project = instance->project, *name = instance->name;
     if (power_should_run(one->power.state) && restart_delay_loops(one->id, &instance->used_ns, time_mono_ms())) {
         add_finding(findings, instance, "Its program keeps exiting soon after boot.autorestart has started it",
@@ -245,7 +248,7 @@ static int run_round(struct round *round, struct error *err)
     if (round->count > 0 && daemon_read(the_daemon, DB_LOCAL, read_findings, &findings, NULL, err) != STATUS_OK) {
         return (int)err->code;
     }
-    conditions_replace(WARNING_INSTANCE_NOT_RUNNING, true, findings.list, findings.count);
+    conditions_replace_so_far(WARNING_INSTANCE_NOT_RUNNING, findings.list, findings.count, !round->is_early);
     return STATUS_OK;
 }
 

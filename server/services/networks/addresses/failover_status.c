@@ -205,6 +205,7 @@ int failover_addresses_list_risks(struct arena *arena, const char ***out, size_t
 
 static json_t *suspected;      /* the causes that the last check has found; only the job uses it */
 static atomic_bool has_faults; /* whether there were any */
+static atomic_uint_fast64_t checked_term;
 
 /* A fault counts when two checks in a row find it, because the reports of a failover in progress disagree. */
 static void check_addresses(void)
@@ -230,7 +231,8 @@ static void check_addresses(void)
                 count += json_object_get(suspected, conditions[count].cause) != NULL;
             }
         }
-        conditions_replace(WARNING_FAILOVER_ADDRESS, true, conditions, count);
+        conditions_replace_so_far(WARNING_FAILOVER_ADDRESS, conditions, count, count >= json_object_size(found));
+        atomic_store(&checked_term, daemon_leading_term(the_daemon));
         atomic_store(&has_faults, json_object_size(found) > 0);
         json_decref(suspected);
         suspected = found;
@@ -242,7 +244,8 @@ static void check_addresses(void)
 /* The leader's own agent has the rules too, so a cluster without failover addresses does no work. */
 static bool check_is_due(int64_t elapsed_ms)
 {
-    return elapsed_ms >= CHECK_MS && (host_failover_is_used() || atomic_load(&has_faults));
+    return elapsed_ms >= CHECK_MS && (host_failover_is_used() || atomic_load(&has_faults) ||
+                                      atomic_load(&checked_term) != daemon_leading_term(the_daemon));
 }
 
 static void read_standing(struct failover_standing *out)
