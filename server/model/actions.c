@@ -16,6 +16,8 @@ static const struct {
     enum effect effect;
 } types[ACTION_TYPE_END] = {
     [ACTION_ACKNOWLEDGE] = {"warning ack", "{name}", CHANGES},
+    [ACTION_ACL_EDIT] = {"network acl edit", "{name}", OPENS_EDITOR},
+    [ACTION_ACL_RULE_ADD] = {"network acl rule add", "{name} ingress", CHANGES},
     [ACTION_ACME_RENEW] = {"acme renew", "", CHANGES},
     [ACTION_ADMIN_RECOVER] = {"admin recover", "", CHANGES},
     [ACTION_ADMIN_RESCUE] = {"admin cluster rescue", "", CHANGES},

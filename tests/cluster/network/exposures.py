@@ -1,6 +1,8 @@
 """What `covey expose` does can be listed, seen on the instance, and undone."""
 import json
 
+from background import speed_up
+from faults import run_fix
 from grants import holder
 from harness import Member, main, needs_covey, refused, test, wait_until
 from namespaces import inside
@@ -33,12 +35,12 @@ def check_refusals(member: Member) -> None:
 
 def check_views(member: Member) -> None:
     endpoint = f"{ADDRESS}:{PORT}"
-    assert f"Exposed:\n  {endpoint} leads to port {PORT}\n" in member.covey("info", "web").stdout
     assert endpoint in member.covey("list").stdout and "EXPOSED" not in member.covey("list", "idle").stdout
     assert member.covey("list", "-f", "csv", "-c", "nE").stdout == f"idle,\nweb,{endpoint}\n"
     assert ADDRESS not in member.covey("list", "-f", "csv").stdout + member.covey("list", "-f", "json").stdout
     row = f"{endpoint},web,{PORT},{NAME},online\n"
     wait_until(lambda: member.covey("expose", "list", "-f", "csv").stdout == row, SECONDS, "a healthy port")
+    assert f"Exposed:\n  {endpoint} leads to port {PORT} (online)\n" in member.covey("info", "web").stdout
     assert json.loads(member.covey("expose", "list", "idle", "-f", "json").stdout) == []
 
 
@@ -133,6 +135,44 @@ def exposures_are_shown_and_undone() -> None:
     assert f"{SECOND}:80,90 web" in exposed(member, "instance=web")
     member.covey("unexpose", "web")
     assert member.rest.get(BALANCERS) == [] and not answers(cluster.outside, ADDRESS)
+
+
+@test(200)
+def acls_decide_whether_a_port_is_reachable() -> None:
+    """Each report is compared with what a client experiences."""
+    needs_covey("LXD has no exposures")
+    speed_up(5)
+    cluster = OverlayCluster(1)
+    member = cluster[1]
+    cluster.outside.run("ip", "addr", "add", "192.0.2.200/24", "dev", "bridge0")
+    member.shell("ip", "addr", "add", f"{OWN}/24", "dev", "eth0")
+    cluster.create_overlay()
+    serve(cluster.launch("web", member))
+
+    def findings() -> list[dict]:
+        return [one for one in member.rest.get("/1.0/cluster/problems") if one["check"] == "backend"]
+
+    def expect(health: str, is_answered: bool) -> None:
+        wait_until(lambda: answers(cluster.outside, ADDRESS) == is_answered, SECONDS, f"a port that is {health}")
+        assert member.covey("expose", "list", "-f", "csv").stdout.endswith(f",{health}\n")
+        assert f"leads to port {PORT} ({health})" in member.covey("info", "web").stdout
+        port, = member.rest.get(f"{BALANCERS}/{ADDRESS}/state")["backend_health"][f"web:{PORT}"]["ports"]
+        assert health.startswith(port["status"]), port
+        wait_until(lambda: bool(findings()) != is_answered, SECONDS, "the doctor's finding", every=0.5)
+
+    blocked, rule = "blocked: ACLs admit no client from outside", ("network", "acl", "rule", "add", "guard", "ingress")
+    member.covey("network", "acl", "create", "guard")
+    member.covey("network", "set", NAME, "security.acls=guard")
+    assert f"web ({blocked})" in member.covey("expose", "web", "--address", ADDRESS, "--port", str(PORT)).stdout
+    expect(blocked, False)
+    run_fix(member, findings()[0], ends="backend")
+    wait_until(lambda: ",online" in member.covey("expose", "list", "-f", "csv").stdout, SECONDS, "the first probe")
+    expect("online", True)
+    member.covey(*rule, "action=drop", "source=198.51.100.0/24")
+    expect("online: ACLs admit only some clients", True)
+    member.covey(*rule, "action=reject", "protocol=tcp")
+    expect(blocked, False)
+    assert "A rule of the ACL guard" in findings()[0]["description"]
 
 
 main()

@@ -3,7 +3,7 @@ import socket
 
 from harness import main, needs_covey, test, wait_until
 from overlay_cluster import SECONDS
-from ovn_lab import UPLINK, OvnCluster
+from ovn_lab import UPLINK, OvnCluster, expect
 from replicated import fails
 
 ADDRESS, TENANT_ADDRESS = "203.0.113.6", "203.0.113.130"
@@ -51,6 +51,23 @@ def check_two_instances(cluster):
     wait_for_answers(cluster, ADDRESS, {"web1"})
 
 
+def check_acls(cluster):
+    """OVN's probes pass every ACL. A NIC has its own ACLs together with those of its network."""
+    asked = cluster.asked()
+
+    def health():
+        return [one["health"]["status"] for one in asked.rest.get("/1.0/exposures?health=true")]
+    for name in "closed", "open":
+        asked.covey("network", "acl", "create", name)
+    asked.covey("network", "acl", "rule", "add", "open", "ingress", "action=allow", "source=@external")
+    asked.covey("config", "device", "set", "web1", "eth0", "security.acls=closed")
+    assert health() == ["blocked"]
+    expect(cluster.outside, cluster.instance("web1"), "rejected", ADDRESS, 80)
+    asked.covey("network", "set", "blue", "security.acls=open")
+    wait_for_answers(cluster, ADDRESS, {"web1"})
+    assert health() == ["online"]
+
+
 def check_tenant(cluster):
     asked = cluster.asked()
     asked.rest.post("/1.0/projects", {"name": "team", "config": {
@@ -75,6 +92,7 @@ def ovn_expose():
     cluster.create_uplink()
     cluster.create_network("blue", {"ipv4.address": "10.50.0.1/24", "ipv4.nat": "true", "ipv6.address": "none"})
     check_two_instances(cluster)
+    check_acls(cluster)
     check_tenant(cluster)
 
 

@@ -70,23 +70,42 @@ static int end_run(struct exposing *in, int status)
 
 /* ---- expose ---- */
 
-static bool all_online(const json_t *exposures, const json_t *state)
-{
-    bool online = true;
-    for (size_t i = 0; i < json_array_size(exposures) && online; i++) {
-        online = str_eq(exposure_health(json_array_get(exposures, i), state), "online");
-    }
-    return online;
-}
-
 static bool is_same_port(const json_t *a, const json_t *b)
 {
     return str_eq(json_text(a, "listen_port"), json_text(b, "listen_port")) &&
            str_eq(json_text(a, "protocol"), json_text(b, "protocol"));
 }
 
+static size_t count_with_status(const json_t *exposures, const char *status)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        count += str_eq(json_text(json_object_get(json_array_get(exposures, i), "health"), "status"), status);
+    }
+    return count;
+}
+
+/* Gives each of the exposures its "health". */
+static int read_health(const struct exposing *in, const json_t *exposures, struct error *err)
+{
+    json_auto_t *all = NULL;
+    const int status = exposures_read(in->cli, in->client, "", &all, err);
+    for (size_t i = 0; i < json_array_size(exposures); i++) {
+        json_t *one = json_array_get(exposures, i);
+        json_object_set_new(one, "health", json_pack("{s:s}", "status", "unknown"));
+        for (size_t k = 0; k < json_array_size(all); k++) {
+            const json_t *listed = json_array_get(all, k);
+            if (is_same_port(one, listed) && str_eq(json_text(one, "instance"), json_text(listed, "instance")) &&
+                str_eq(json_text(one, "listen_address"), json_text(listed, "listen_address"))) {
+                json_object_set(one, "health", json_object_get(listed, "health"));
+            }
+        }
+    }
+    return status;
+}
+
 /* Prints the port of exposure number `first` with all its instances, unless an earlier exposure has that port. */
-static void print_port(const struct cli *cli, const json_t *exposures, size_t first, const json_t *state)
+static void print_port(const struct cli *cli, const json_t *exposures, size_t first)
 {
     const json_t *port = json_array_get(exposures, first);
     for (size_t i = 0; i < first; i++) {
@@ -99,38 +118,36 @@ static void print_port(const struct cli *cli, const json_t *exposures, size_t fi
     for (size_t i = first; i < json_array_size(exposures); i++) {
         const json_t *one = json_array_get(exposures, i);
         if (is_same_port(one, port)) {
-            cli_say(cli, "  %s (%s)\n", json_text(one, "instance"), exposure_health(one, state));
+            char *health = exposure_health(one);
+            cli_say(cli, "  %s (%s)\n", json_text(one, "instance"), health);
+            free(health);
         }
     }
 }
 
 static int print_health(const struct exposing *in, const json_t *exposures, struct error *err)
 {
-    const json_t *first = json_array_get(exposures, 0);
-    const char *network = json_text(first, "network"), *address = json_text(first, "listen_address");
     const int64_t until_ms = time_mono_ms() + HEALTH_WAIT_MS;
-    json_t *state = NULL;
+    bool all_known = false;
     for (;; poll(NULL, 0, POLL_MS)) {
-        if (cli_call(in->cli, in->client, "NetworkLoadBalancers/GetNetworkLoadBalancerState",
-                     json_pack("{s:s, s:s}", "network", network, "listen_address", address), &state,
-                     err) != STATUS_OK) {
+        if (read_health(in, exposures, err) != STATUS_OK) {
             return (int)err->code;
         }
-        if (all_online(exposures, state) || time_mono_ms() >= until_ms) {
+        all_known = count_with_status(exposures, "online") + count_with_status(exposures, "blocked") ==
+                    json_array_size(exposures);
+        if (all_known || time_mono_ms() >= until_ms) {
             break;
         }
-        json_decref(state);
     }
     for (size_t i = 0; i < json_array_size(exposures); i++) {
-        print_port(in->cli, exposures, i, state);
+        print_port(in->cli, exposures, i);
     }
-    if (!all_online(exposures, state)) {
+    if (!all_known) {
         fprintf(stderr,
                 "Warning: Not all instances answer yet. Check that their programs listen on these ports; "
                 "\"%s expose list\" shows their health.\n",
                 in->cli->program);
     }
-    json_decref(state);
     return STATUS_OK;
 }
 

@@ -13,8 +13,11 @@ command_function run_expose_list;
 /* Formats the external end of an Exposure or an InstancePort, such as "192.0.2.50:80", "[2001:db8::50]:53/udp" or
  * "192.0.2.51:*". The caller frees it. */
 char *exposure_endpoint(const json_t *exposure);
-/* Returns the health of an exposure from the NetworkLoadBalancerState of its address. */
-const char *exposure_health(const json_t *exposure, const json_t *state);
+/* Formats its health, such as "online" or "blocked: ACLs admit no client from outside". The caller frees it. */
+char *exposure_health(const json_t *exposure);
+/* Lists the exposures with their health. `instance` is "" for all. The caller releases *exposures, an array. */
+int exposures_read(struct cli *cli, struct covey_client *client, const char *instance, json_t **exposures,
+                   struct error *err);
 /* Prints the section of `info`, if any port leads to the instance. */
 void cli_show_exposures(struct cli *cli, struct covey_client *client, const char *instance);
 /* Gives each exposed instance of the array the key "exposed", with one endpoint on each line. */

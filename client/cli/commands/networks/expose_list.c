@@ -20,42 +20,30 @@ char *exposure_endpoint(const json_t *exposure)
                      str_eq(json_text(exposure, "protocol"), "udp") ? "/udp" : "");
 }
 
-/* A backend has an entry for each port that it serves. The first port of a list stands for all. */
-const char *exposure_health(const json_t *exposure, const json_t *state)
+char *exposure_health(const json_t *exposure)
 {
-    const json_t *backend = json_object_get(json_object_get(state, "backend_health"), json_text(exposure, "backend"));
-    const json_t *ports = json_object_get(backend, "ports");
-    const long number = strtol(json_text(exposure, "target_port"), NULL, 10);
-    for (size_t i = 0; i < json_array_size(ports); i++) {
-        const json_t *port = json_array_get(ports, i);
-        if (str_eq(json_text(port, "protocol"), json_text(exposure, "protocol")) &&
-            json_integer_value(json_object_get(port, "port")) == number) {
-            return json_text(port, "status");
-        }
-    }
-    return backend != NULL ? "offline" : "unknown";
+    const json_t *health = json_object_get(exposure, "health");
+    const char *reason = json_text(health, "reason");
+    return xasprintf("%s%s%s", json_text(health, "status"), *reason != '\0' ? ": " : "", reason);
 }
 
-/* `instance` is "" for all. The caller releases *exposures, an array. */
-static int read_exposures(struct cli *cli, struct covey_client *client, const char *instance, json_t **exposures,
-                          struct error *err)
+int exposures_read(struct cli *cli, struct covey_client *client, const char *instance, json_t **exposures,
+                   struct error *err)
 {
-    json_t *reply = NULL;
-    const int status =
-        cli_call(cli, client, "Exposures/ListExposures", json_pack("{s:s}", "instance", instance), &reply, err);
+    json_t *reply = NULL, *request = json_pack("{s:s, s:b}", "instance", instance, "health", true);
+    const int status = cli_call(cli, client, "Exposures/ListExposures", request, &reply, err);
     *exposures = json_array();
     json_array_extend(*exposures, json_object_get(reply, "exposures"));
     json_decref(reply);
     return status;
 }
 
-/* Like read_exposures(), but with the ports of proxy devices and forwards. */
-static int read_ports(struct cli *cli, struct covey_client *client, const char *instance, json_t **ports,
-                      struct error *err)
+/* Like exposures_read(), but with the ports of proxy devices and forwards. */
+static int read_ports(struct cli *cli, struct covey_client *client, const char *instance, bool with_health,
+                      json_t **ports, struct error *err)
 {
-    json_t *reply = NULL;
-    const int status =
-        cli_call(cli, client, "Exposures/ListInstancePorts", json_pack("{s:s}", "instance", instance), &reply, err);
+    json_t *reply = NULL, *request = json_pack("{s:s, s:b}", "instance", instance, "health", with_health);
+    const int status = cli_call(cli, client, "Exposures/ListInstancePorts", request, &reply, err);
     *ports = json_array();
     json_array_extend(*ports, json_object_get(reply, "ports"));
     json_decref(reply);
@@ -64,37 +52,14 @@ static int read_ports(struct cli *cli, struct covey_client *client, const char *
 
 /* ---- expose list ---- */
 
-/* Returns the state of the exposure's address, which `states` keeps for the other exposures; JSON null if unknown. */
-static const json_t *state_of(struct covey_client *client, const json_t *exposure, json_t *states)
-{
-    const char *network = json_text(exposure, "network"), *address = json_text(exposure, "listen_address");
-    char *key = xasprintf("%s %s", network, address);
-    json_t *state = json_object_get(states, key);
-    if (state == NULL) {
-        struct error why = ERROR_INIT;
-        json_t *request = json_pack("{s:s, s:s, s:s}", "network", network, "listen_address", address, "project",
-                                    json_text(exposure, "project"));
-        if (client_call(client, "NetworkLoadBalancers/GetNetworkLoadBalancerState", request, &state, &why) !=
-            STATUS_OK) {
-            line_fprintf(stderr, "Warning: The health at %s is unknown: %s\n", address, why.text);
-            state = json_null();
-        }
-        json_object_set_new(states, key, state);
-    }
-    free(key);
-    return state;
-}
-
-static int print_exposures(struct cli *cli, struct covey_client *client, json_t *exposures, struct error *err)
+static int print_exposures(struct cli *cli, json_t *exposures, struct error *err)
 {
     static const char *const headers[] = {"ADDRESS", "INSTANCE", "INSTANCE PORT", "NETWORK", "HEALTH", "PROJECT"};
-    json_t *states = json_object();
     struct table table;
     table_init(&table, headers, countof(headers) - !cli_switch(cli, "all-projects"));
     for (size_t i = 0; i < json_array_size(exposures); i++) {
         json_t *one = json_array_get(exposures, i);
-        const char *health = exposure_health(one, state_of(client, one, states));
-        char *endpoint = exposure_endpoint(one);
+        char *endpoint = exposure_endpoint(one), *health = exposure_health(one);
         const char *const cells[] = {endpoint,
                                      json_text(one, "instance"),
                                      json_text(one, "target_port"),
@@ -103,10 +68,11 @@ static int print_exposures(struct cli *cli, struct covey_client *client, json_t 
                                                                                             : health,
                                      json_text(one, "project")};
         table_add_row(&table, cells);
-        json_object_set_new(one, "health", json_string(health));
+        json_object_set(one, "health_reason", json_object_get(json_object_get(one, "health"), "reason"));
+        json_object_set(one, "health", json_object_get(json_object_get(one, "health"), "status"));
+        free(health);
         free(endpoint);
     }
-    json_decref(states);
     return cli_list_end(cli, &table, exposures, err);
 }
 
@@ -116,7 +82,7 @@ static void hint_at_other_ports(struct cli *cli, struct covey_client *client, co
     struct error why = ERROR_INIT;
     json_t *ports = NULL;
     bool has_others = false;
-    read_ports(cli, client, instance, &ports, &why);
+    read_ports(cli, client, instance, false, &ports, &why);
     for (size_t i = 0; i < json_array_size(ports); i++) {
         const char *type = json_text(json_array_get(ports, i), "type");
         has_others = has_others || str_eq(type, "proxy") || str_eq(type, "forward");
@@ -143,8 +109,8 @@ int run_expose_list(struct cli *cli, struct error *err)
     char *name = NULL;
     const bool done = cli_check_format(cli, err) == STATUS_OK &&
                       cli_resolve(cli, cli->argc > 0 ? cli->argv[0] : NULL, &client, &name, err) == STATUS_OK &&
-                      read_exposures(cli, client, name, &exposures, err) == STATUS_OK &&
-                      print_exposures(cli, client, exposures, err) == STATUS_OK;
+                      exposures_read(cli, client, name, &exposures, err) == STATUS_OK &&
+                      print_exposures(cli, exposures, err) == STATUS_OK;
     if (done) {
         hint_at_other_ports(cli, client, name);
     }
@@ -174,6 +140,10 @@ static void print_port(const json_t *port)
         line_printf(" (device %s%s%s)", json_text(port, "device"), *profile != '\0' ? " of profile " : "", profile);
     } else if (str_eq(json_text(port, "type"), "forward")) {
         line_printf(" (forward of %s)", json_text(port, "network"));
+    } else if (json_is_object(json_object_get(port, "health"))) {
+        char *health = exposure_health(port);
+        line_printf(" (%s)", health);
+        free(health);
     }
     printf("\n");
 }
@@ -185,7 +155,7 @@ void cli_show_exposures(struct cli *cli, struct covey_client *client, const char
     if (cli_is_stock(cli)) {
         return;
     }
-    if (read_ports(cli, client, instance, &ports, &why) != STATUS_OK) {
+    if (read_ports(cli, client, instance, true, &ports, &why) != STATUS_OK) {
         line_printf("\nExposed:\n  Unknown: %s\n", why.text);
     }
     for (size_t i = 0; i < json_array_size(ports); i++) {
@@ -198,7 +168,7 @@ void cli_show_exposures(struct cli *cli, struct covey_client *client, const char
 int cli_mark_exposed(struct cli *cli, struct covey_client *client, json_t *instances, bool *any, struct error *err)
 {
     json_t *exposures = NULL, *texts = json_object();
-    const int status = read_ports(cli, client, "", &exposures, err);
+    const int status = read_ports(cli, client, "", false, &exposures, err);
     for (size_t i = 0; i < json_array_size(exposures); i++) {
         const json_t *one = json_array_get(exposures, i);
         char *key = xasprintf("%s/%s", json_text(one, "project"), json_text(one, "instance"));

@@ -5,6 +5,7 @@ import type { Exposure, InstancePort } from "./types";
 
 /** A DHCP lease changes where a forward leads, and causes no event. */
 const PORTS_POLL_MS = 15_000;
+const HEALTH_POLL_MS = 5000;
 const CHANGES_PORTS =
   /^(network-(forward|load-balancer)-|profile-updated|instance-(created|updated|renamed|migrated|deleted))/;
 
@@ -18,8 +19,8 @@ export interface Ports {
 }
 
 export function useExposures(query: Query): Resource<Exposure[]> {
-  const url = apiUrl("/exposures", query);
-  return useLoaded(url, () => get<Exposure[]>(url), /^(network-load-balancer-|instance-renamed)/);
+  const url = apiUrl("/exposures", { ...query, health: "true" });
+  return useLoaded(url, () => get<Exposure[]>(url), /^(network-load-balancer-|instance-renamed)/, HEALTH_POLL_MS);
 }
 
 async function readPorts(query: Query): Promise<Ports> {
@@ -29,7 +30,8 @@ async function readPorts(query: Query): Promise<Ports> {
 
 /** Every port that leads to an instance. */
 export function usePorts(query: Query): Resource<Ports> {
-  return useLoaded(apiUrl("/instance-ports", query), () => readPorts(query), CHANGES_PORTS, PORTS_POLL_MS);
+  const pollMs = query.health ? HEALTH_POLL_MS : PORTS_POLL_MS;
+  return useLoaded(apiUrl("/instance-ports", query), () => readPorts(query), CHANGES_PORTS, pollMs);
 }
 
 /** Such as "192.0.2.50:80", "[2001:db8::5]:53/udp", or "192.0.2.51:*" for the default target of a forward. */

@@ -33,10 +33,7 @@ static atomic_bool changed = true, has_balancers;
 static atomic_uint_fast64_t checked_term;
 
 /* Only the job uses this. */
-static struct {
-    json_t *since;      /* for each backend that does not answer, when that was first seen */
-    int64_t leading_ms; /* when this term's first check ran */
-} faults;
+static json_t *faults_since; /* for each backend that does not answer or is blocked, when that was first seen */
 
 struct checked_balancer {
     struct placed_balancer placed;
@@ -49,7 +46,7 @@ struct check {
     struct condition *found;
     size_t balancer_count, found_count;
     struct backend_survey survey;
-    json_t *since; /* replaces faults.since */
+    json_t *since; /* replaces faults_since */
     bool unconfirmed;
 };
 
@@ -133,7 +130,8 @@ static int read_listeners(struct sql *sql, void *ud, struct error *err)
     while (sql_next(rows)) {
         struct checked_balancer one = {.project =
                                            arena_strdup(&check->arena, sql_text(rows, PLACED_BALANCER_COLUMN_COUNT))};
-        if (placed_balancer_read(rows, &one.placed, &check->arena, err) != STATUS_OK) {
+        if (placed_balancer_read(rows, &one.placed, &check->arena, err) != STATUS_OK ||
+            placed_balancer_read_acls(sql, &one.placed, &check->arena, err) != STATUS_OK) {
             sql_done(rows, ERROR_IGNORED);
             return (int)err->code;
         }
@@ -152,7 +150,7 @@ int backends_read_holder(struct sql *sql, void *ud, struct error *err)
     const bool ipv4 = address_parse(holder->address, &address) == 0 && strchr(holder->address, ':') == NULL;
     struct sql_stmt *row =
         sql_query(sql,
-                  "SELECT i.node_id, p.name, i.name FROM networks_addresses AS a"
+                  "SELECT i.node_id, p.name, i.name, a.options FROM networks_addresses AS a"
                   " JOIN instances AS i ON i.id = a.instance_id JOIN projects AS p ON p.id = i.project_id"
                   " WHERE a.network_id = ?1 AND a.ipv4 = ?2 OR a.network_id = ?1 AND a.ipv6 = ?3",
                   "iis", holder->network, (int64_t)(ipv4 ? ipv4_number(&address) : 0), holder->address);
@@ -160,6 +158,7 @@ int backends_read_holder(struct sql *sql, void *ud, struct error *err)
         holder->member = (uint64_t)sql_int(row, 0);
         holder->project = arena_strdup(holder->arena, sql_text(row, 1));
         holder->name = arena_strdup(holder->arena, sql_text(row, 2));
+        holder->options = arena_strdup(holder->arena, sql_text(row, 3));
     }
     return sql_done(row, err);
 }
@@ -183,7 +182,7 @@ static bool has_status(const struct address_holder *holder, int64_t code)
 static bool is_confirmed(struct check *check, const struct placed_balancer *placed, const char *endpoint)
 {
     const char *key = arena_printf(&check->arena, "%lld %s", (long long)placed->id, endpoint);
-    const json_t *seen = json_object_get(faults.since, key);
+    const json_t *seen = json_object_get(faults_since, key);
     const int64_t since_ms = seen != NULL ? json_integer_value(seen) : time_mono_ms();
     const bool confirmed = time_mono_ms() - since_ms >= speedup_shorten(CONFIRM_MS);
     json_object_set_new(check->since, key, json_integer(since_ms));
@@ -271,6 +270,41 @@ static void check_balancer(struct check *check, const struct checked_balancer *c
                                                    .name = placed->network, .part = placed->listen))});
 }
 
+/* Names the first blocked port, because each may need another rule. */
+static void check_acls(struct check *check, const struct checked_balancer *checked)
+{
+    const struct placed_balancer *placed = &checked->placed;
+    struct arena *arena = &check->arena;
+    for (size_t i = 0; i < placed->endpoints.count; i++) {
+        const struct balancer_endpoint *endpoint = &placed->endpoints.items[i];
+        const struct acl_passage *passage = &placed->passages[i];
+        if (passage->admits != ACL_NO_CLIENTS || !is_confirmed(check, placed, endpoint->key)) {
+            continue;
+        }
+        const char *protocol = endpoint->listen->protocol, *port = arena_printf(arena, "%d", endpoint->port);
+        const Advice *advice =
+            passage->is_denied
+                ? advise(arena, "Remove or narrow that rule with %p",
+                         ACTION(arena, ACL_EDIT, .project = checked->project, .name = passage->acl))
+                : advise(arena, "Allow the port for all instances that have this ACL with %p",
+                         ACTION(arena, ACL_RULE_ADD, .project = checked->project, .name = passage->acl,
+                                .config = {{"action", "allow"}, {"protocol", protocol}, {"destination_port", port}}));
+        add_condition(
+            check,
+            (struct condition){
+                .name = placed->network,
+                .project = checked->project,
+                .part = arena_printf(arena, "%s/acls", placed->listen),
+                .culprit = culprit_network(checked->project, placed->network, "", arena),
+                .cause = arena_printf(
+                    arena, "No client reaches %s (%s/%s) through the load balancer %s. %s rule of the ACL %s %s it",
+                    endpoint->backend->name, protocol, port, placed->listen, passage->is_denied ? "A" : "No",
+                    passage->acl, passage->is_denied ? "blocks" : "allows"),
+                .advice = advise(arena, "%p, or remove the port from the load balancer.", advice)});
+        return;
+    }
+}
+
 static void check_balancers(struct check *check)
 {
     bool overlays = false;
@@ -280,7 +314,7 @@ static void check_balancers(struct check *check)
         overlays = overlays || !placed->is_ovn;
         ovn = ovn || (placed->is_ovn && placed->checks_health);
     }
-    atomic_store(&has_balancers, overlays || ovn);
+    atomic_store(&has_balancers, check->balancer_count > 0);
     if (overlays) {
         backend_survey_overlays(&check->survey);
     }
@@ -289,6 +323,7 @@ static void check_balancers(struct check *check)
     }
     for (size_t i = 0; i < check->balancer_count; i++) {
         check_balancer(check, &check->balancers[i]);
+        check_acls(check, &check->balancers[i]);
     }
 }
 
@@ -301,8 +336,7 @@ static void run_check(void)
     struct error err = ERROR_INIT;
     const bool new_term = atomic_exchange(&checked_term, term) != term;
     if (new_term) {
-        json_object_clear(faults.since);
-        faults.leading_ms = time_mono_ms();
+        json_object_clear(faults_since);
     }
     arena_init(&check.arena);
     if (daemon_read(the_daemon, DB_LOCAL, read_listeners, &check, NULL, &err) == STATUS_OK) {
@@ -310,17 +344,14 @@ static void run_check(void)
             drains_end_stale(term);
         }
         check_balancers(&check);
-        /* The former leader's warnings stay until this one can confirm them. */
-        if (!check.unconfirmed || time_mono_ms() - faults.leading_ms >= speedup_shorten(CONFIRM_MS)) {
-            conditions_replace(WARNING_BACKEND, true, check.found, check.found_count);
-        }
+        conditions_replace_so_far(WARNING_BACKEND, check.found, check.found_count, !check.unconfirmed);
     } else {
         log_info("network.backend", "error=\"%s\"", err.text);
         scheduler_fail(&err);
         atomic_store(&has_balancers, true); /* to be repeated */
     }
-    json_decref(faults.since);
-    faults.since = check.since;
+    json_decref(faults_since);
+    faults_since = check.since;
     backend_survey_clear(&check.survey);
     arena_clear(&check.arena);
 }

@@ -1,11 +1,15 @@
 /* See backend_health.h. */
 #include "backend_health.h"
 
+#include "backends.h"
 #include "covey/internal/v1/backends.call.h"
+#include "proto/core/cleanup.h"
 #include "server/cluster/members.h"
+#include "server/model/syntax.h"
 #include "server/services/networks/delivery/catch_up.h"
 #include "server/services/networks/delivery/drain.h"
 #include "server/services/networks/delivery/rules.h"
+#include "server/services/networks/read/ovn_networks.h"
 #include "server/services/ovn/monitors.h"
 #include "server/services/ovn/withdrawals.h"
 
@@ -31,6 +35,80 @@ int placed_balancer_read(struct sql_stmt *row, struct placed_balancer *out, stru
                                     .balancer = balancer};
     out->endpoints = balancer_list_endpoints(balancer, out->is_ovn, arena);
     return STATUS_OK;
+}
+
+/* ---- ACLs ---- */
+
+static int add_acls(struct sql *sql, int64_t project, const struct settings *user, struct acl_filter *filter,
+                    struct arena *arena, struct error *err)
+{
+    char name[ACL_ITEM_BYTES];
+    for (const char *at = settings_get(user, "security.acls"); config__next_item(&at, name, sizeof name);) {
+        AUTO(free_memory) char *content = NULL;
+        if (sql_get_text(sql, &content, err, "SELECT content FROM networks_acls WHERE project_id = ?1 AND name = ?2",
+                         "is", project, name) != STATUS_OK) {
+            return (int)err->code;
+        }
+        filter->acls = arena_grow(arena, (void *)filter->acls, filter->count, sizeof(void *));
+        filter->acls[filter->count] = acl_read(name, content, arena, err);
+        if (filter->acls[filter->count++] == NULL) {
+            return (int)err->code;
+        }
+    }
+    const char *action = settings_get(user, "security.acls.default.ingress.action");
+    filter->allows_by_default = action != NULL ? str_eq(action, "allow") : filter->allows_by_default;
+    return STATUS_OK;
+}
+
+/* A NIC on OVN has its own ACLs together with those of its network. */
+static int add_acls_of_nic(struct sql *sql, const struct stored_network *network, const char *address,
+                           struct acl_filter *filter, struct arena *arena, struct error *err)
+{
+    struct address_holder holder = {.network = network->row.id, .address = address, .arena = arena, .options = "{}"};
+    if (backends_read_holder(sql, &holder, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    const struct settings options = ovn_nic_options_read(holder.options, arena);
+    return add_acls(sql, network->project_id, &options, filter, arena, err);
+}
+
+int placed_balancer_read_acls(struct sql *sql, struct placed_balancer *placed, struct arena *arena, struct error *err)
+{
+    struct stored_network network;
+    struct acl_filter common = {0}, filter = {0};
+    if (network_load_id(sql, placed->network_id, &network, arena, err) != STATUS_OK ||
+        add_acls(sql, network.project_id, &network.config, &common, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    placed->passages = arena_alloc(arena, (placed->endpoints.count + 1) * sizeof *placed->passages);
+    for (size_t i = 0; i < placed->endpoints.count; i++) {
+        const struct balancer_endpoint *one = &placed->endpoints.items[i];
+        if (i == 0 || one->backend != one[-1].backend) {
+            filter = common;
+            if (placed->is_ovn && add_acls_of_nic(sql, &network, one->address, &filter, arena, err) != STATUS_OK) {
+                return (int)err->code;
+            }
+        }
+        placed->passages[i] = acl_passage_find(&filter, one->listen->protocol, one->address, one->port);
+    }
+    return STATUS_OK;
+}
+
+int placed_balancer_load(struct sql *sql, int64_t network, const char *address, struct placed_balancer *out,
+                         struct arena *arena, struct error *err)
+{
+    *out = (struct placed_balancer){0};
+    struct sql_stmt *row =
+        sql_query(sql,
+                  "SELECT " PLACED_BALANCER_COLUMNS " FROM networks_load_balancers AS b"
+                  " JOIN networks AS n ON n.id = b.network_id WHERE n.id = ?1 AND listen_address = ?2",
+                  "is", network, address);
+    if (sql_next(row) && (placed_balancer_read(row, out, arena, err) != STATUS_OK ||
+                          placed_balancer_read_acls(sql, out, arena, err) != STATUS_OK)) {
+        sql_done(row, ERROR_IGNORED);
+        return (int)err->code;
+    }
+    return sql_done(row, err);
 }
 
 /* ---- asking ---- */
@@ -167,8 +245,15 @@ struct endpoint_health backend_survey_health(const struct backend_survey *survey
     if (*endpoint->address == '\0') {
         return (struct endpoint_health){.status = "offline", .gaps = 1};
     }
-    return placed->is_ovn ? ovn_health(survey->ovn, placed, endpoint)
-                          : overlay_health(survey->overlays, placed, endpoint->key, arena);
+    const enum acl_clients admits =
+        placed->passages != NULL ? placed->passages[endpoint - placed->endpoints.items].admits : ACL_ALL_CLIENTS;
+    if (admits == ACL_NO_CLIENTS) {
+        return (struct endpoint_health){.status = "blocked", .reason = "ACLs admit no client from outside", .gaps = 1};
+    }
+    struct endpoint_health health = placed->is_ovn ? ovn_health(survey->ovn, placed, endpoint)
+                                                   : overlay_health(survey->overlays, placed, endpoint->key, arena);
+    health.reason = admits == ACL_SOME_CLIENTS ? "ACLs admit only some clients" : NULL;
+    return health;
 }
 
 /* ---- the API's form ---- */
@@ -192,6 +277,7 @@ static void add_port(BackendHealth *backend, const struct balancer_endpoint *end
     port->protocol = endpoint->listen->protocol;
     port->port = endpoint->port;
     port->status = (char *)health.status;
+    port->reason = (char *)(health.reason != NULL ? health.reason : "");
     port->unreachable_from = health.unreachable_from;
     port->n_unreachable_from = health.unreachable_count;
     backend->ports = arena_grow(arena, backend->ports, backend->n_ports, sizeof(void *));

@@ -268,16 +268,7 @@ static int read_placed(struct sql *sql, void *ud, struct error *err)
         find_shown(sql, work, err) != STATUS_OK || check_found(work, err) != STATUS_OK) {
         return (int)err->code;
     }
-    struct sql_stmt *row =
-        sql_query(sql,
-                  "SELECT " PLACED_BALANCER_COLUMNS " FROM networks_load_balancers AS b"
-                  " JOIN networks AS n ON n.id = b.network_id WHERE n.id = ?1 AND listen_address = ?2",
-                  "is", work->network.row.id, work->address);
-    if (sql_next(row) && placed_balancer_read(row, &work->placed, work->arena, err) != STATUS_OK) {
-        sql_done(row, ERROR_IGNORED);
-        return (int)err->code;
-    }
-    return sql_done(row, err);
+    return placed_balancer_load(sql, work->network.row.id, work->address, &work->placed, work->arena, err);
 }
 
 static int get_state(struct rpc_call *call, const Covey__V1__GetNetworkLoadBalancerRequest *request,

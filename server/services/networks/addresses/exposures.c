@@ -7,6 +7,7 @@
 #include "covey/v1/exposure.rpc.h"
 #include "failover_addresses.h"
 #include "instance_ports.h"
+#include "port_health.h"
 #include "proto/core/hint.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
@@ -33,6 +34,8 @@ struct search {
     size_t port_count;
     Exposure **found; /* those of one load balancer are adjacent */
     size_t found_count;
+    bool asks_health;
+    struct port_inquiry inquiry;
 };
 
 struct stored_balancer {
@@ -94,6 +97,11 @@ static int search_backend(struct sql *sql, struct search *search, const struct s
         exposure->instance = (char *)owner.name;
         exposure->network = (char *)stored->network;
         exposure->instance_missing = id == 0;
+        if (search->asks_health) {
+            const struct asked_port asked = {stored->network_id, exposure->listen_address, exposure->protocol,
+                                             exposure->listen_port, backend->name};
+            exposure->health = port_inquiry_add(&search->inquiry, asked, search->arena);
+        }
         if (!shows_names) { /* nor can it change the backend */
             exposure->backend = exposure_show_backend(stored->balancer, backend->name, owner.name, search->arena);
         }
@@ -130,6 +138,7 @@ static int search_exposures(struct sql *sql, void *ud, struct error *err)
     int64_t project = 0;
     search->found = NULL;
     search->found_count = 0;
+    search->inquiry = (struct port_inquiry){0};
     if (search->project != NULL && project_id(sql, search->project, &project, err) != STATUS_OK) {
         return (int)err->code;
     }
@@ -155,8 +164,10 @@ static int list_exposures(struct rpc_call *call, const Covey__V1__ListExposuresR
                             .caller = rpc_caller(call),
                             .project = request->all_projects ? NULL : project_or_default(request->project),
                             .instances = &request->instance,
-                            .instance_count = str_empty(request->instance) ? 0 : 1};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, search_exposures, &search, NULL, err) != STATUS_OK) {
+                            .instance_count = str_empty(request->instance) ? 0 : 1,
+                            .asks_health = request->health};
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, search_exposures, &search, NULL, err) != STATUS_OK ||
+        port_inquiry_answer(&search.inquiry, search.arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     Covey__V1__ListExposuresResponse *out = *response = arena_alloc(search.arena, sizeof *out);

@@ -4,6 +4,7 @@
 #include "assigned_addresses.h"
 #include "backends.h"
 #include "bridge_nics.h"
+#include "port_health.h"
 #include "server/agent/network/ip_addresses.h"
 #include "server/core/base/project.h"
 #include "server/model/devices/proxy_rules.h"
@@ -51,6 +52,8 @@ struct listing {
     size_t count;
     struct bridge *bridges;
     size_t bridge_count;
+    bool asks_health;
+    struct port_inquiry inquiry;
 };
 
 static bool selects(const struct listing *listing, const char *project, const char *instance)
@@ -398,6 +401,11 @@ static int lead_to(struct sql *sql, struct listing *listing, const struct listen
         STATUS_OK) {
         return (int)err->code;
     }
+    if (listener->balancer != NULL && listing->asks_health) {
+        const struct asked_port asked = {owner.network, port->listen_address, port->protocol, port->listen_port,
+                                         port->backend};
+        port->health = port_inquiry_add(&listing->inquiry, asked, listing->arena);
+    }
     if (listener->balancer != NULL && listener_view_form(&view, port->listen_address) != TARGETS_NAMED) {
         port->backend = exposure_show_backend(listener->balancer, port->backend, owner.name, listing->arena);
     }
@@ -514,6 +522,7 @@ static int read_ports(struct sql *sql, void *ud, struct error *err)
     listing->ports = NULL;
     listing->bridges = NULL;
     listing->count = listing->bridge_count = 0;
+    listing->inquiry = (struct port_inquiry){0};
     if ((listing->project != NULL && project_id(sql, listing->project, &project, err) != STATUS_OK) ||
         read_proxies(sql, listing, err) != STATUS_OK) {
         return (int)err->code;
@@ -538,9 +547,11 @@ int instance_ports__list(struct rpc_call *call, const Covey__V1__ListInstancePor
     struct listing listing = {.arena = rpc_arena(call),
                               .caller = rpc_caller(call),
                               .project = request->all_projects ? NULL : project_or_default(request->project),
-                              .instance = str_empty(request->instance) ? NULL : request->instance};
+                              .instance = str_empty(request->instance) ? NULL : request->instance,
+                              .asks_health = request->health};
     struct lease_survey survey = {.call = call, .timeout_ms = LEASES_TIMEOUT_MS};
-    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ports, &listing, NULL, err) != STATUS_OK) {
+    if (daemon_read(the_daemon, DB_LINEARIZABLE, read_ports, &listing, NULL, err) != STATUS_OK ||
+        port_inquiry_answer(&listing.inquiry, listing.arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     for (size_t i = 0; i < listing.bridge_count; i++) {

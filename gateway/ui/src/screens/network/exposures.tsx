@@ -5,13 +5,12 @@ import { useState } from "preact/hooks";
 import { Card, Notice, ResourceTable, Search, Status } from "../../components/basics";
 import { AskButton, Dialog, DialogButton, Field } from "../../components/dialog";
 import { notify } from "../../components/feedback";
-import { apiUrl, change, segments } from "../../data/api";
+import { apiUrl, change } from "../../data/api";
 import { type Endpoint, endpointOf, useExposures, usePorts } from "../../data/exposures";
 import { shellWord } from "../../data/format";
 import { instances } from "../../data/instances";
 import { isTrue } from "../../data/keys";
 import { ADDRESSES_KEY, splitList, useProjectConfig } from "../../data/projects";
-import { useResource } from "../../data/resource";
 import { link } from "../../data/route";
 import { isAdministrator } from "../../data/session";
 import { useStore } from "../../data/store";
@@ -20,11 +19,9 @@ import type {
   Exposure,
   Instance,
   InstancePort,
-  NetworkLoadBalancerState,
   UnexposeInstancesRequest,
 } from "../../data/types";
 
-const HEALTH_POLL_MS = 5000;
 const CHOICES_SHOWN = 50;
 
 interface Scope {
@@ -172,20 +169,12 @@ function UnexposeButton({ exposure }: { exposure: Endpoint }): JSX.Element {
   );
 }
 
-function Health({ exposure }: { exposure: Endpoint }): JSX.Element {
-  const { project, network, listen_address: address, backend, protocol, target_port: target } = exposure;
-  const url = apiUrl(segments`/networks/${network}/load-balancers/${address}/state`, { project });
-  const { value, error } = useResource<NetworkLoadBalancerState>(url, undefined, HEALTH_POLL_MS);
-  const own = (error ? undefined : value)?.backend_health?.[backend]?.ports.filter(
-    (one) => one.protocol === protocol && (!/^\d+$/.test(target) || one.port === Number(target)),
-  );
-  const states = new Set(own?.length ? own.map(({ status }) => status) : ["unknown"]);
+function Health({ exposure: { health } }: { exposure: Endpoint }): JSX.Element {
   return (
-    <span class="tags">
-      {[...states].map((status) => (
-        <Status key={status} text={status} />
-      ))}
-    </span>
+    <>
+      <Status text={health?.status ?? "unknown"} />
+      {health?.reason && <small>{health.reason}</small>}
+    </>
   );
 }
 
@@ -267,7 +256,7 @@ function opener({ type, project, instance, device, profile }: InstancePort): JSX
 
 /** Every port that leads to one instance. */
 export function PortsCard({ project, instance }: { project: string; instance: string }): JSX.Element | null {
-  const { value, error } = usePorts({ project, instance });
+  const { value, error } = usePorts({ project, instance, health: "true" });
   const isBalanced = ({ type }: InstancePort): boolean => type === "load-balancer";
   return (
     <Card
