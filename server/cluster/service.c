@@ -4,6 +4,7 @@
 #include "covey/v1/cluster.rpc.h"
 
 #include "failover_mark.h"
+#include "server/core/base/timestamp.h"
 #include "proto/core/url.h"
 #include "proto/rpc/roles.h"
 #include "reachability.h"
@@ -167,6 +168,7 @@ static void member_live(struct arena *arena, uint64_t id, int64_t state, bool he
         when[strcspn(when, "Z")] = '\0';
         member->status = arena_strdup(arena, state == MEMBER_EVACUATED ? "Evacuated" : "Offline");
         member->message = arena_printf(arena, "No heartbeat for %s (%s +0000 UTC)", duration, when);
+        member->last_heard_at = seen_ns != 0 ? timestamp_make(seen_ns, arena) : NULL;
     } else {
         const struct view *view = view_get();
         struct level_display show = level_show(view->message, id);

@@ -1,12 +1,11 @@
 /** The server's advice, and the confirmation that steps about a lost host need. */
 import type { JSX } from "preact";
 
-import { withLocalTimes } from "../data/format";
 import { manualUrl } from "../data/manual";
 
 /** Advice names its commands in quotation marks. */
 export function Advice({ text = "" }: { text?: string }): JSX.Element {
-  const parts = withLocalTimes(text).split('"');
+  const parts = text.split('"');
   return (
     <span class="advice">{parts.map((part, index) => (index % 2 === 1 ? <code key={index}>{part}</code> : part))}</span>
   );

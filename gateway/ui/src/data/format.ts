@@ -40,13 +40,14 @@ export function formatTime(text: string | null | undefined, withSeconds = false)
   return `${join([date.getFullYear(), date.getMonth() + 1, date.getDate()], "/")} ${join(clock, ":")} ${zoneOf(date)}`;
 }
 
-/** For the server's messages, whose times are in UTC. Earlier versions wrote them as in RFC 3339. */
-export function withLocalTimes(text: string): string {
-  return text
-    .replace(/\b(\d{4})\/(\d\d)\/(\d\d) (\d\d:\d\d) UTC\b/g, (_, year, month, day, clock) =>
-      formatTime(`${year}-${month}-${day}T${clock}:00Z`),
-    )
-    .replace(/(?<=\s)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => formatTime(time));
+/** For screens that also show the server's sentences, whose times are in UTC. */
+export function formatUtc(text: string | null | undefined, withSeconds = false): string {
+  const date = new Date(text ?? "");
+  if (!(date.getTime() > 0)) {
+    return "never";
+  }
+  const [day = "", clock = ""] = date.toISOString().split("T");
+  return `${day.replaceAll("-", "/")} ${clock.slice(0, withSeconds ? 8 : 5)} UTC`;
 }
 
 export function formatDuration(seconds: number): string {

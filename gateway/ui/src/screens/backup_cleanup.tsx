@@ -7,7 +7,7 @@ import { Dialog, Field, openDialog } from "../components/dialog";
 import { notify } from "../components/feedback";
 import { useWritable } from "../components/writable";
 import { apiUrl, change, segments } from "../data/api";
-import { formatTime, plural } from "../data/format";
+import { formatUtc, plural } from "../data/format";
 import { usePreview } from "../data/preview";
 import { isAdministrator } from "../data/session";
 import type { BackupCleanup, CleanStoredBackupsRequest, StoredBackup } from "../data/types";
@@ -23,7 +23,7 @@ function Plan({ plan }: { plan: BackupCleanup }): JSX.Element {
         pageSize={ROWS_PER_PAGE}
         empty={["No superseded backups", ""]}
         columns={[
-          ["Created", ({ backup }) => formatTime(backup?.created_at ?? "")],
+          ["Created", ({ backup }) => formatUtc(backup?.created_at ?? "")],
           [
             "Backup",
             ({ backup }) => [backup?.project, backup?.pool, backup?.name || backup?.kind].filter(Boolean).join("/"),

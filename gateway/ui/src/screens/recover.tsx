@@ -11,7 +11,7 @@ import { Progress } from "../components/progress";
 import { useWritable } from "../components/writable";
 import { apiUrl, change, segments } from "../data/api";
 import { isRunning, operations } from "../data/events";
-import { formatTime } from "../data/format";
+import { formatUtc } from "../data/format";
 import { instanceKey, instances } from "../data/instances";
 import { usePreview } from "../data/preview";
 import { type Resource } from "../data/resource";
@@ -48,7 +48,7 @@ function Preview({ plan: { value, error } }: { plan: Resource<Plan> }): JSX.Elem
   return (
     <>
       <p>
-        From the backup of <strong>{formatTime(value.objects[0]?.created_at ?? "")}</strong>:
+        From the backup of <strong>{formatUtc(value.objects[0]?.created_at ?? "")}</strong>:
       </p>
       <Table
         rows={value.objects}

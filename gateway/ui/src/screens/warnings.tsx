@@ -6,7 +6,7 @@ import { Card, Page, ResourceTable, Status } from "../components/basics";
 import { Action } from "../components/feedback";
 import { apiUrl, change, segments } from "../data/api";
 import { runBatch } from "../data/batch";
-import { formatSource, formatTime, withLocalTimes } from "../data/format";
+import { formatSource, formatUtc } from "../data/format";
 import { type Resource, useResource } from "../data/resource";
 import { viewsServer } from "../data/roles";
 import { link, linkToObject } from "../data/route";
@@ -55,7 +55,7 @@ export function WarningsScreen(): JSX.Element {
                 <div class="conditions">
                   <strong>{warning.type}</strong>
                   <div>
-                    {withLocalTimes(warning.last_message)}
+                    {warning.last_message}
                     <small>
                       <Advice text={warning.fix} /> <ManualLink to={warning.manual} />
                     </small>
@@ -66,7 +66,7 @@ export function WarningsScreen(): JSX.Element {
             ["Severity", (warning) => <Status text={warning.severity} />],
             ["Object", (warning) => formatSource(warning.entity_url)],
             ["Member", (warning) => warning.location],
-            ["Last seen", (warning) => formatTime(warning.last_seen_at)],
+            ["Last seen", (warning) => formatUtc(warning.last_seen_at)],
           ]}
           bulk={{
             nameOf: ({ type }) => type,

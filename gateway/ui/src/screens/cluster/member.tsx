@@ -44,12 +44,8 @@ export function MemberStatus({ member }: { member: Member }): JSX.Element {
   );
 }
 
-/** The API writes the time of the last heartbeat as LXD does. */
-export function messageAbout({ message }: Member): string {
-  return message.replace(
-    /^No heartbeat for \S+ \((\S+) (\d\d:\d\d:\d\d)\S* \+0000 UTC\)/,
-    (_, day, clock) => `Last heard: ${formatTime(`${day}T${clock}Z`)}`,
-  );
+export function messageAbout({ message, last_heard_at: heard }: Member): string {
+  return heard ? `Last heard: ${formatTime(heard)}` : message;
 }
 
 export function MemberActions({ member }: { member: Member }): JSX.Element {

@@ -7,7 +7,7 @@ import { Notice } from "../../components/basics";
 import { Dialog, DialogButton, Field } from "../../components/dialog";
 import { notify } from "../../components/feedback";
 import { change } from "../../data/api";
-import { command, formatDuration, formatTime, plural } from "../../data/format";
+import { command, formatDuration, formatUtc, plural } from "../../data/format";
 import { type InstanceName, instanceUrl, markStale } from "../../data/instances";
 import { usePreview } from "../../data/preview";
 import { isAdministrator } from "../../data/session";
@@ -41,7 +41,7 @@ function Consequences({ name, plan }: { name: string; plan: Plan }): JSX.Element
     <>
       <p>
         {name} would {plan.starts ? "start" : "stay stopped and continue"} on <strong>{replica?.location}</strong>, from
-        the replica of <strong>{formatTime(replica?.taken_at, true)}</strong>.
+        the replica of <strong>{formatUtc(replica?.taken_at, true)}</strong>.
       </p>
       <Loss plan={plan} />
       {notes.map((note) => (

@@ -5,7 +5,7 @@ import { Advice, ManualLink } from "../../components/advice";
 import { Card, Notice } from "../../components/basics";
 import { Action } from "../../components/feedback";
 import { apiUrl, change, segments } from "../../data/api";
-import { capitalize, formatSource, formatTime, plural, withLocalTimes } from "../../data/format";
+import { capitalize, formatSource, formatUtc, plural } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { linkToObject } from "../../data/route";
 import { isDown, members, outage } from "../../data/session";
@@ -59,7 +59,7 @@ function fact({ text, entity_url: url }: IncidentFact): JSX.Element {
   const href = linkToObject(url);
   return (
     <span>
-      {withLocalTimes(text)} {href && <a href={href}>{formatSource(url)}</a>}
+      {text} {href && <a href={href}>{formatSource(url)}</a>}
     </span>
   );
 }
@@ -128,7 +128,7 @@ export function Story({ incident, planned }: { incident: Incident; planned?: boo
   const [verdict, tone] = planned ? ["Planned", ""] : verdictOf(incident);
   const reach = affected.length > AFFECTED_NAMED_MAX ? plural(affected.length, "object") : affected.join(", ");
   const details = [
-    began && `since ${formatTime(began)}`,
+    began && `since ${formatUtc(began)}`,
     !planned && `${severity} severity`,
     reach && `affects ${reach}`,
   ];
