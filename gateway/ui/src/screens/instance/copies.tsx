@@ -92,8 +92,7 @@ function TargetBackups(props: Props & { target: string; isScheduled: boolean }):
   const { instance, target, isScheduled } = props;
   const stored = useStoredBackups(viewsServer() ? target : "");
   const { project, name } = instance;
-  const isOwn = (backup: StoredBackup): boolean =>
-    backup.owner_project === project && backup.owner === name;
+  const isOwn = (backup: StoredBackup): boolean => backup.owner_project === project && backup.owner === name;
   const own = new Set(stored.value?.filter(isOwn).map(({ key }) => key));
   if (!isScheduled && own.size === 0 && !stored.error) {
     return null;
