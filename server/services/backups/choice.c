@@ -6,6 +6,7 @@
 #include "proto/core/hint.h"
 #include "proto/core/json_text.h"
 #include "proto/core/time_units.h"
+#include "proto/rpc/refusal.h"
 #include "proto/rpc/response_warnings.h"
 #include "server/core/base/timestamp.h"
 #include "server/model/advice.h"
@@ -201,11 +202,11 @@ static int choose_readable(struct rpc_call *call, const struct bucket *bucket, s
             error_prefix(err, "The configuration %s cannot be read", chosen->key);
             char before[40];
             time_rfc3339_parts(chosen->name.created_ms / 1000, 0, before, sizeof before);
-            return error_hint(err, "to use an earlier one, give --before %s", before);
+            return error_hint_shell(err, "to use an earlier one, give --before %s", before);
         }
         if (!chosen->is_whole || !str_empty(query->configuration)) {
             error_prefix(err, "The configuration %s cannot be read", chosen->key);
-            return error_hint(err, "\"covey backup restore\" restores single instances without it");
+            return error_hint_shell(err, "\"covey backup restore\" restores single instances without it");
         }
         *err = (struct error)ERROR_INIT;
         chosen->verdict = (struct verdict){.kind = VERDICT_DAMAGED, .reason = "It cannot be read."};

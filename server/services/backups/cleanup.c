@@ -61,8 +61,10 @@ static void note_other_clusters(const struct cleanup *in)
     for (size_t i = 0; i < listed->count && *in->query.cluster == '\0'; i++) {
         const char *cluster = listed->by_object[i]->name.cluster;
         if (!str_eq(cluster, previous) && !str_eq(cluster, in->survey.live.cluster)) {
-            add_note(in, arena_printf(in->arena, "The backups of another cluster are left alone; see --cluster %s.",
-                                      cluster));
+            add_note(in,
+                     arena_printf(in->arena,
+                                  "The backups of another cluster are left alone; choose the cluster %s to clean them.",
+                                  cluster));
         }
         previous = cluster;
     }

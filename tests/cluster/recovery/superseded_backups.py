@@ -150,7 +150,7 @@ def the_backups_of_a_lost_cluster_can_be_removed() -> None:
     cluster = old.rest.get(f"{TARGET}/backups")[0]["cluster"]
     old.stop()
     run(new, "backup restore-cluster off", "backup confirm")
-    assert f"--cluster {cluster}" in new.covey("backup", "clean", "off", "--yes").stderr
+    assert f"choose the cluster {cluster}" in new.covey("backup", "clean", "off", "--yes").stderr
     assert marks(new) == ["web:other-cluster"] * 2
     configure(new, expire_superseded="true")
     nightly(new, "web")

@@ -4,6 +4,7 @@
 
 #include "covey/internal/v1/backup_fetch.pb-c.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/cluster/agents.h"
 #include "server/cluster/members.h"
 #include "server/core/base/quota.h"
@@ -457,8 +458,9 @@ static int name_full_member(const struct recovery *recovery, struct error *err)
     if (err->code != STATUS_RESOURCE_EXHAUSTED || recovery->online.count < 2) {
         return (int)err->code;
     }
-    return error_hint(err, "check the space on the member %s%s", recovery->member_name,
-                      recovery->request->in_place ? "" : ", or choose another one with --target");
+    error_hint(err, "check the space on the member %s", recovery->member_name);
+    return recovery->request->in_place ? (int)err->code
+                                       : error_hint_shell(err, ", or choose another one[ with --target]");
 }
 
 static int plan_and_restore(struct run *run, struct error *err)

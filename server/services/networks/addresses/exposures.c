@@ -8,7 +8,7 @@
 #include "failover_addresses.h"
 #include "instance_ports.h"
 #include "port_health.h"
-#include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/core/base/change.h"
 #include "server/core/base/project.h"
 #include "server/core/base/restrictions.h"
@@ -255,7 +255,7 @@ static int read_networks_of(struct sql *sql, const char *project, const char *na
     }
     if (!has_any) {
         error_set(err, STATUS_FAILED_PRECONDITION, "Instance \"%s\" has no NIC in an overlay or an OVN network", name);
-        return error_hint(err, "on a bridge, forward the port with \"covey network forward\"");
+        return error_hint_shell(err, "on a bridge, forward the port[ with \"covey network forward\"]");
     }
     return STATUS_OK;
 }
@@ -271,7 +271,7 @@ static int choose_common(json_t *networks, struct exposure_work *work, struct er
         }
         if (chosen != NULL) {
             error_invalid(err, "network", "The instances have several networks, such as %s and %s", chosen, name);
-            return error_hint(err, "choose one, as with \"covey expose --network\"");
+            return error_hint_shell(err, "choose one[, as with \"covey expose --network\"]");
         }
         chosen = name;
     }
@@ -361,7 +361,7 @@ static int refuse_unmatched(const struct search *search, const char *subject, st
 {
     error_set(err, STATUS_NOT_FOUND, "%s is not exposed%s%.64s", subject, search->address != NULL ? " at " : "",
               search->address != NULL ? search->address : "");
-    return error_hint(err, "\"covey expose list\" shows what is");
+    return error_hint_shell(err, "\"covey expose list\" shows what is");
 }
 
 /* If the request names instances, the port may well be exposed, but to other ones. */
@@ -373,7 +373,7 @@ static int refuse_unmatched_port(const struct search *search, int port, struct e
     error_set(err, STATUS_NOT_FOUND, "Port %d%s%.64s does not lead to %.64s", port,
               search->address != NULL ? " of " : "", search->address != NULL ? search->address : "",
               search->instance_count == 1 ? search->instances[0] : "any of these instances");
-    return error_hint(err, "\"covey expose list\" shows the exposed ports");
+    return error_hint_shell(err, "\"covey expose list\" shows the exposed ports");
 }
 
 /* A misspelled name or port must not look like a success. */
