@@ -6,6 +6,7 @@
 #include "pool_space.h"
 #include "proto/core/cleanup.h"
 #include "proto/core/hint.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/storage/drivers/ceph_shutdown.h"
 #include "server/agent/storage/drivers/disks.h"
 #include "server/agent/storage/drivers/nfs.h"
@@ -13,6 +14,7 @@
 #include "server/agent/storage/drivers/project_quota.h"
 #include "server/agent/system/files.h"
 #include "server/agent/system/host_context.h"
+#include "server/model/culprits.h"
 #include "shared_uses.h"
 #include "volumes.h"
 #include <dirent.h>
@@ -139,6 +141,14 @@ static int mount_if_needed(const struct pool *pool, struct error *err)
     return status;
 }
 
+/* So that the condition of whatever needs the pool joins the pool's incident. */
+static int blame_pool(const struct pool *pool, struct error *err)
+{
+    AUTO(arena_clear) struct arena arena;
+    arena_init(&arena);
+    return error_blame(err, culprit_pool(pool->spec->name, "", &arena));
+}
+
 int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct error *err)
 {
     int status = locate_pool(host, spec, out, err);
@@ -146,8 +156,8 @@ int pool__open(struct host *host, const PoolSpec *spec, struct pool *out, struct
         return status;
     status = mount_if_needed(out, err);
     if (status == STATUS_NOT_FOUND) /* the disk is missing and may return, so the volumes are not gone */
-        err->code = status = STATUS_FAILED_PRECONDITION;
-    return status;
+        err->code = STATUS_FAILED_PRECONDITION;
+    return status != STATUS_OK ? blame_pool(out, err) : STATUS_OK;
 }
 
 /* The marker is a hidden file, and survives the removal of all visible ones. */
@@ -164,11 +174,13 @@ static bool has_lost_directories(const struct pool *pool)
 int pool__there(const struct pool *pool, struct error *err)
 {
     const bool is_shared = pool->driver != NULL && pool->driver->shared; /* its data is not in the directory */
-    if (read_marker(pool->folder, pool->spec->name, ERROR_IGNORED) || (!is_shared && has_lost_directories(pool)))
-        return error_set(err, STATUS_FAILED_PRECONDITION,
-                         "Storage pool \"%s\" is not available on this member; its disk is not mounted, or its "
-                         "directory has lost its contents",
-                         pool->spec->name);
+    if (read_marker(pool->folder, pool->spec->name, ERROR_IGNORED) || (!is_shared && has_lost_directories(pool))) {
+        error_set(err, STATUS_FAILED_PRECONDITION,
+                  "Storage pool \"%s\" is not available on this member; its disk is not mounted, or its "
+                  "directory has lost its contents",
+                  pool->spec->name);
+        return blame_pool(pool, err);
+    }
     return STATUS_OK;
 }
 

@@ -2,7 +2,9 @@
 #include "scheduler.h"
 
 #include "failures.h"
+#include "proto/core/cleanup.h"
 #include "proto/core/speedup.h"
+#include "proto/rpc/refusal.h"
 #include "server/agent/system/conditions.h"
 #include "server/core/base/background_task.h"
 #include "server/core/base/daemon.h"
@@ -82,11 +84,14 @@ static void report_run(struct job_state *state, const struct error *failure)
             store_result(state, NULL);
         }
     } else if (keeps_failing(state)) {
-        char *cause = xasprintf("The periodic job \"%s\" keeps failing: %s", state->job->name, failure->text);
-        condition.cause = cause;
+        AUTO(arena_clear) struct arena arena;
+        arena_init(&arena);
+        const Covey__V1__Refusal *refusal = refusal_of_error(failure, &arena);
+        condition.cause =
+            arena_printf(&arena, "The periodic job \"%s\" keeps failing: %s", state->job->name, failure->text);
+        condition.culprit = refusal != NULL ? refusal->culprit_url : NULL;
         condition_set(&condition);
         store_result(state, "It keeps failing."); /* a text that changes would cause a write for each run */
-        free(cause);
     }
     state->failing = failure->code != STATUS_OK;
 }

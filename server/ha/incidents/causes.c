@@ -110,17 +110,14 @@ static bool is_on_member(const struct part *cause, const struct part *effect)
             causes__is_in_list(effect->condition->problem->peers, member));
 }
 
-/* An instance also needs the NFS pools of its volumes. A periodic job has no object, and repeats the pool's error. */
+/* An instance also needs the NFS pools of its volumes. A periodic job knows only the pool that has failed it, and not the member. */
 static bool is_in_pool(const struct part *cause, const struct part *effect)
 {
     if (str_empty(cause->place.pool)) {
         return false;
     }
-    if (effect->condition->kind == WARNING_SCHEDULE) {
-        const char *error = strstr(cause->condition->problem->description, ": ");
-        if (error != NULL && strstr(effect->condition->problem->description, error) != NULL) {
-            return true;
-        }
+    if (effect->condition->kind == WARNING_SCHEDULE && effect->blames_other) {
+        return str_eq(cause->place.pool, effect->place.pool);
     }
     return (str_eq(cause->place.pool, effect->place.pool) ||
             (!effect->blames_other && causes__is_in_list(effect->condition->nfs_pools, cause->place.pool))) &&

@@ -87,8 +87,9 @@ static const char *title_of_culprit(const struct part *part, struct arena *arena
         return arena_printf(arena, "Backup target does not work (%s)", culprit->name);
     case OBJECT_POOL:
     case OBJECT_NETWORK:
-        return arena_printf(arena, "%s (%s %s on %s)", headline__kind_name(part),
-                            culprit->type == OBJECT_POOL ? "pool" : "network", culprit->name, culprit->member);
+        return arena_printf(arena, "%s (%s %s%s%s)", headline__kind_name(part),
+                            culprit->type == OBJECT_POOL ? "pool" : "network", culprit->name,
+                            str_empty(culprit->member) ? "" : " on ", culprit->member);
     default:
         return arena_printf(arena, "%s (%s)", headline__kind_name(part), culprit->member);
     }

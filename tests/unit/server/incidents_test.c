@@ -298,6 +298,15 @@ static void only_fields_name_a_peer(void **state)
     expect(1, 0);
 }
 
+static void periodic_job_follows_the_pool_that_it_blames(void **state)
+{
+    add(WARNING_POOL_UNAVAILABLE, "node2", POOL, "It is gone");
+    struct scene_condition *job = add(WARNING_SCHEDULE, "", "", "The job keeps failing: It is gone");
+    expect(2, 0);
+    blame(job, POOL);
+    expect(1, 0);
+}
+
 static void pools_of_one_nfs_server_are_one_incident(void **state)
 {
     involve(add(WARNING_POOL_UNAVAILABLE, "node1", POOL, "It hangs"), "nas");
@@ -446,6 +455,7 @@ int main(void)
         TEST(silence_counts_only_if_it_explains_something),
         TEST(unfit_member_explains_only_its_replicas),
         TEST(only_fields_name_a_peer),
+        TEST(periodic_job_follows_the_pool_that_it_blames),
         TEST(pools_of_one_nfs_server_are_one_incident),
         TEST(reboot_excuses_only_what_it_causes),
         TEST(fault_hides_no_older_or_unrelated_one),
