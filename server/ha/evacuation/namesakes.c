@@ -6,6 +6,8 @@
 #include "server/model/advice.h"
 #include "server/services/instances/admission/move_check.h"
 #include "server/services/instances/admission/nics.h"
+#include "server/services/networks/networks.h"
+#include "server/services/networks/read/nic_networks.h"
 #include "steps.h"
 
 #include <stdatomic.h>
@@ -23,15 +25,38 @@ struct namesakes {
     size_t count;
 };
 
-/* Sets *advice only if a move would end the conflict. On a network that spans the members, none does. */
+/* Whether the instance would keep its conflict with only its NICs in networks that span the members. */
+static int find_wide_conflict(struct sql *sql, const struct instance *instance, bool *found, struct arena *arena,
+                              struct error *err)
+{
+    const struct device_set *all = &instance->expanded.devices;
+    struct instance wide = *instance;
+    wide.expanded.devices = (struct device_set){.items = arena_alloc(arena, all->count * sizeof *all->items)};
+    for (const struct device_settings *device = all->items; device < all->items + all->count; device++) {
+        struct stored_network network;
+        if (networks_load_for_nic(sql, instance->project_id, device, &network, arena, err) != STATUS_OK) {
+            return (int)err->code;
+        }
+        if (network.driver != NULL && network.driver->spans_cluster) {
+            wide.expanded.devices.items[wide.expanded.devices.count++] = *device;
+        }
+    }
+    *found = instance_check_neighbours(sql, &wide, arena, ERROR_IGNORED) != STATUS_OK;
+    return STATUS_OK;
+}
+
+/* Sets *advice only if a move would end the conflict. */
 static int advise_move(struct sql *sql, const struct instance *instance, Advice **advice, struct arena *arena,
                        struct error *err)
 {
     struct placement_query query;
-    if (move_check_decide(sql, instance, &query, arena, err) != STATUS_OK) {
+    bool is_wide = false;
+    if (find_wide_conflict(sql, instance, &is_wide, arena, err) != STATUS_OK ||
+        move_check_decide(sql, instance, &query, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
-    for (const struct placement_member *member = query.members; member < query.members + query.count; member++) {
+    for (const struct placement_member *member = query.members; !is_wide && member < query.members + query.count;
+         member++) {
         struct instance there = *instance;
         there.member = member->id;
         if (member->id != instance->member && move_check_accepts(member) &&
