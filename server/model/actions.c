@@ -1,4 +1,4 @@
-/* See actions.h. tests/cluster/ha/action_types.py reads the table, and needs a case for each type that changes something. */
+/* See actions.h. tests/cluster/ha/action_types.py needs a case for each type that changes something. */
 #include "actions.h"
 
 #include "proto/core/cleanup.h"
@@ -9,13 +9,14 @@
 
 enum effect { CHANGES, SHOWS, OPENS_EDITOR };
 
-/* In `usage`, {FIELD} is a field of the action, and [FIELD] is left out if it is NULL. {object} is an instance or
- * POOL/VOLUME. The settings, --project, --target and the flags follow, unless {flags} places the flags earlier. */
+/* In `usage`, {FIELD} is a field of the action, and [FIELD] is left out if it is NULL. {FIELD:WORD} has its own
+ * placeholder, and {object} is an instance or POOL/VOLUME. --project, the settings, --target and the flags follow,
+ * unless {flags} places the flags earlier. */
 static const struct {
     const char *command, *usage;
     enum effect effect;
 } types[ACTION_TYPE_END] = {
-    [ACTION_ACKNOWLEDGE] = {"warning ack", "{name}", CHANGES},
+    [ACTION_ACKNOWLEDGE] = {"doctor --acknowledge", "{name}", CHANGES},
     [ACTION_ACL_EDIT] = {"network acl edit", "{name}", OPENS_EDITOR},
     [ACTION_ACL_RULE_ADD] = {"network acl rule add", "{name} ingress", CHANGES},
     [ACTION_ACME_RENEW] = {"acme renew", "", CHANGES},
@@ -32,6 +33,7 @@ static const struct {
     [ACTION_BACKUP_TARGET_ADD] = {"backup target add", "[backup_target]", CHANGES},
     [ACTION_BACKUP_TARGET_EDIT] = {"backup target edit", "{backup_target}", CHANGES},
     [ACTION_BACKUP_VERIFY] = {"backup verify", "{backup_target} [object]", CHANGES},
+    [ACTION_BRIDGE_CONFIG] = {"admin bridge-config", "[name]", SHOWS},
     [ACTION_CEPH_ADD] = {"ceph add", "{member}=DISK", CHANGES},
     [ACTION_CEPH_ADD_CEPHFS] = {"ceph add-cephfs", "", CHANGES},
     [ACTION_CEPH_REMOVE] = {"ceph remove", "{name}", CHANGES},
@@ -45,12 +47,12 @@ static const struct {
     [ACTION_CLUSTER_REMOVE] = {"cluster remove", "{flags} [member]", CHANGES},
     [ACTION_CLUSTER_RESTORE] = {"cluster restore", "{member}", CHANGES},
     [ACTION_CLUSTER_RESUME_FAILOVER] = {"cluster resume-failover", "{member}", CHANGES},
-    [ACTION_CLUSTER_UPDATE_CERTIFICATE] = {"cluster update-certificate", "", CHANGES},
+    [ACTION_CLUSTER_UPDATE_CERTIFICATE] = {"cluster update-certificate", "CERT KEY", CHANGES},
     [ACTION_CLUSTER_WHAT_IF] = {"cluster what-if", "{member}", SHOWS},
     [ACTION_CONFIG_DEVICE_ADD] = {"config device add", "{instance} {part} none", CHANGES},
     [ACTION_CONFIG_DEVICE_OVERRIDE] = {"config device override", "{instance} {part}", CHANGES},
     [ACTION_CONFIG_DEVICE_REMOVE] = {"config device remove", "{instance} {part}", CHANGES},
-    [ACTION_CONFIG_DEVICE_SET] = {"config device set", "{instance} {part}", CHANGES},
+    [ACTION_CONFIG_DEVICE_SET] = {"config device set", "{instance} {part:NIC}", CHANGES},
     [ACTION_CONFIG_EDIT] = {"config edit", "{instance}", OPENS_EDITOR},
     [ACTION_CONFIG_SET] = {"config set", "[instance]", CHANGES},
     [ACTION_CONFIG_SHOW] = {"config show", "[instance]", SHOWS},
@@ -69,7 +71,7 @@ static const struct {
     [ACTION_LOGS] = {"logs", "{instance}", SHOWS},
     [ACTION_MOVE] = {"move", "{instance} {flags}", CHANGES},
     [ACTION_NETWORK_DELETE] = {"network delete", "{name}", CHANGES},
-    [ACTION_NETWORK_SET] = {"network set", "{name}", CHANGES},
+    [ACTION_NETWORK_SET] = {"network set", "{name:NETWORK}", CHANGES},
     [ACTION_NETWORK_SHOW] = {"network show", "{name}", SHOWS},
     [ACTION_NETWORK_UNSET] = {"network unset", "{name} {part}", CHANGES},
     [ACTION_OPERATION_DELETE] = {"operation delete", "{name}", CHANGES},
@@ -103,8 +105,8 @@ static const struct {
     [ACTION_VOLUME_RESTORE] = {"storage volume restore", "{pool} {volume} {name}", CHANGES},
     [ACTION_WARNING_DELETE] = {"warning delete", "{name}", CHANGES},
     [ACTION_WARNING_LIST] = {"warning list", "-c omF", SHOWS},
-    [ACTION_ZONE_RECORD_DELETE] = {"network zone record delete", "{name} {part}", CHANGES},
-    [ACTION_ZONE_RECORD_EDIT] = {"network zone record edit", "{name} {part}", OPENS_EDITOR},
+    [ACTION_ZONE_RECORD_DELETE] = {"network zone record delete", "{name} {part:RECORD}", CHANGES},
+    [ACTION_ZONE_RECORD_EDIT] = {"network zone record edit", "{name} {part:RECORD}", OPENS_EDITOR},
     [ACTION_ZONE_RECORD_LIST] = {"network zone record list", "{name}", SHOWS},
 };
 
@@ -156,8 +158,10 @@ static const char *flag_words(const char *flags, struct arena *arena)
     return words;
 }
 
-static const char *field_word(const struct advised_action *action, const char *field, struct arena *arena)
+static const char *field_word(const struct advised_action *action, char *field, struct arena *arena)
 {
+    char *placeholder = field;
+    strsep(&placeholder, ":");
     const struct {
         const char *field, *value, *placeholder;
     } fields[] = {{"instance", action->instance, "NAME"},
@@ -169,7 +173,7 @@ static const char *field_word(const struct advised_action *action, const char *f
                   {"part", action->part, "PART"}};
     for (size_t i = 0; i < countof(fields); i++) {
         if (str_eq(fields[i].field, field)) {
-            return word_for(fields[i].value, fields[i].placeholder, arena);
+            return word_for(fields[i].value, placeholder != NULL ? placeholder : fields[i].placeholder, arena);
         }
     }
     return str_eq(field, "flags") ? flag_words(action->flags, arena) : object_word(action, arena);

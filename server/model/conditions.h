@@ -111,8 +111,8 @@ enum warning_severity { WARNING_LOW, WARNING_MODERATE, WARNING_HIGH };
 struct condition_kind {
     const char *check; /* the short name that the doctor and the metrics use */
     const char *name;  /* the type of the warning */
-    /* The advice for conditions without their own. In both texts, each {} stands for the next of `actions`, {name} for the
-     * object's name, and {member} for the affected member. conditions.c lists the variables of an action's fields. */
+    /* The advice for conditions without their own. In both texts, each {} stands for the next of `actions`, {name} for
+     * the object's name, and {member} for the affected member. See also resolve() in conditions.c. */
     const char *fix;
     const char *last_resort; /* gives up data or a member, and names that cost; may be NULL */
     const struct advised_action *actions;

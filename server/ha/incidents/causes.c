@@ -110,7 +110,7 @@ static bool is_on_member(const struct part *cause, const struct part *effect)
             causes__is_in_list(effect->condition->problem->peers, member));
 }
 
-/* An instance also needs the NFS pools of its volumes. A periodic job knows only the pool that has failed it, and not the member. */
+/* An instance also needs the NFS pools of its volumes. A periodic job blames a pool without its member. */
 static bool is_in_pool(const struct part *cause, const struct part *effect)
 {
     if (str_empty(cause->place.pool)) {

@@ -15,7 +15,7 @@ import { Remedies } from "./remedies/remedies";
 
 const POLL_MS = 5000;
 /** This screen is their result, or has its own button for them. */
-const OWN_COMMANDS = ["warning ack", "warning list"];
+const OWN_COMMANDS = ["doctor --acknowledge", "warning list"];
 const SEVERITIES = ["high", "moderate", "low"];
 const OPEN_WARNINGS = apiUrl("/warnings", { recursion: 1, details: "true", filter: "status ne resolved" });
 

@@ -142,7 +142,8 @@ function remedies(): Record<string, Remedy> {
         />
       ),
     "warning list": () => visit("Show the warnings", "warnings"),
-    "warning ack": ({ name }) => name && act("Close the report", "The report is closed.", () => acknowledge(name)),
+    "doctor --acknowledge": ({ name }) =>
+      name && act("Close the report", "The report is closed.", () => acknowledge(name)),
     "alert test": ({ name }) =>
       name ? <Action run={() => sendTest(name)}>Send a test</Action> : visit("Show the receivers", "alerts"),
     "acme renew": () => act("Order again", "The certificate was renewed.", () => change("POST", apiUrl("/acme/renew"))),
