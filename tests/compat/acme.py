@@ -100,7 +100,7 @@ def fails_and_recovers(cluster, authority, fingerprint):
     authority.resolve_all_to(cluster[2].host)
     advice = next(one for one in cluster[2].rest.get("/1.0/cluster/problems")
                   if "was not renewed" in one["description"])
-    assert DOMAIN in run_fix(cluster[3], advice, ends="acme").stdout
+    assert DOMAIN in run_fix(cluster[3], advice, ends="acme", does="acme renew").stdout
     assert problems(cluster[2]) == []
 
 

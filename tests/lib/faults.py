@@ -12,8 +12,8 @@ what the doctor must say, and then repairs it:
 
 A fault may yield several findings at once, as a tuple, and may yield several times. Each `yield` of findings returns
 the matching problems, and run_fix() runs the command that one names; a test must do so for each kind whose fix is a
-command. The faults of a lab share its cluster, so each must leave it as it was: all members running, and no objects of
-its own. COVEY_FAULTS selects files or functions:
+command, and for each type of action. The faults of a lab share its cluster, so each must leave it as it was: all
+members running, and no objects of its own. COVEY_FAULTS selects files or functions:
 
     COVEY_FAULTS=members,lost_nic tests/run cluster/doctor_names_faults_of_a_cluster
 """
@@ -21,10 +21,9 @@ import dataclasses
 import glob
 import importlib.util
 import os
-import re
-import shlex
 import time
 
+from actions import arguments
 from harness import ROOT, wait_until
 
 SECONDS = 120
@@ -71,28 +70,33 @@ def load_faults():
     return FAULTS
 
 
-def advised_commands(problem, *, ends):
-    """The arguments of each covey command that the problem's fix names. `ends` has the problem's check, as a literal:
-    doctor_property.py searches for it, to find the kinds whose advice no test follows. The caller must run the
-    commands, and see the condition end."""
+def advised_commands(problem, *, ends, does=None):
+    """The arguments of each action of the problem, with its last resort at the end; with `does`, only of those with
+    that command. `ends` has the problem's check. Both are literals, which doctor_property.py and action_types.py
+    search for, to find the kinds and the types of actions that no test follows. The caller must run the commands, and
+    see the condition end."""
     assert problem["check"] in ((ends,) if isinstance(ends, str) else ends), problem
-    return [shlex.split(command) for command in re.findall(r'"covey ([^"]+)"', problem["fix"])]
+    actions = sorted(problem["advice"].get("actions", ()), key=lambda one: "last_resort" in one)
+    return [arguments(one) for one in actions if does in (None, one["command"])]
 
 
-def run_fix(member, problem, *more, ends, **names):
+def run_fix(member, problem, *more, ends, does=None, stdin=None, **names):
     """Runs the last of the advised commands, with `more` arguments, and returns its result. `names` replace
     placeholders such as MEMBER."""
-    words = advised_commands(problem, ends=ends)[-1]
-    return member.covey(*(names.get(word, word) for word in words), *more)
+    words = advised_commands(problem, ends=ends, does=does)[-1]
+    return member.covey(*(names.get(word, word) for word in words), *more, stdin=stdin)
 
 
-def follow_fix(member, *more, ends, about="", **names):
+def follow_fix(member, *more, ends, does=None, about="", **names):
     """Outside the labs: runs the fix of the problem that has `about` in its description, and waits for its end."""
     def listed():
         return [one for one in member.rest.get("/1.0/cluster/problems")
                 if one["check"] == ends and about in one["description"]]
-    problem = wait_until(listed, SECONDS, f"the problem {ends}", every=0.5)[0]
-    result = run_fix(member, problem, *more, ends=ends, **names)
+
+    def advising():
+        return [one for one in listed() if advised_commands(one, ends=ends, does=does)]
+    problem = wait_until(advising, SECONDS, f"the problem {ends} with the action {does}", every=0.5)[0]
+    result = run_fix(member, problem, *more, ends=ends, does=does, **names)
     wait_until(lambda: not listed(), SECONDS, f"the end of the problem {ends}", every=0.5)
     return result
 

@@ -93,7 +93,8 @@ def third_host_is_offered_failover() -> None:
         return [one for one in cluster[1].rest.get("/1.0/cluster/problems") if one["check"] == "quorum"]
     problem = wait_until(lambda: [one for one in quorum_problems() if "no reserve" in one["description"]], SECONDS,
                          "the quorum without a reserve", every=0.5)[0]
-    assert advised_commands(problem, ends="quorum") == [["cluster", "form"], ["cluster", "form", "--join"]], problem
+    commands = advised_commands(problem, ends="quorum", does="cluster form")
+    assert commands == [["cluster", "form"], ["cluster", "form", "--join"]], problem
     joining = unattended(cluster[3], "--join", "--address", cluster[1].host)
     first = unattended(cluster[1], "--expect", "3", terminal=True)
     first.expect("Fail over automatically?").type("").expect(QUESTION).type("yes").ends(0, "with 3 members")

@@ -46,7 +46,8 @@ def advice_follows_changes_in_maas():
         server.maas.subnets.clear()
         server.maas.add_subnet("new", "10.89.0.0/24", vlan=7)
     member.restart()
-    follow_fix(member, ends="maas-device", NIC="eth0", **{"KEY=VALUE": "maas.subnet.ipv4=new"})
+    follow_fix(member, ends="maas-device", does="config device set",
+               NIC="eth0", **{"KEY=VALUE": "maas.subnet.ipv4=new"})
     assert server.records()["web.maas"]["addresses"]["eth0"][0].startswith("10.89.0."), server.records()
     server.shutdown()
 

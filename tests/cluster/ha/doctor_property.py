@@ -4,6 +4,7 @@ its faults share."""
 import pathlib
 import re
 
+from actions import COMMANDS, TYPES
 from background import speed_up
 from clock import Clock
 from faults import load_faults, run_faults
@@ -74,18 +75,14 @@ def every_condition_has_a_fault_and_a_section_in_the_manual():
     assert not without, f"kinds without a fault, or faults without a kind: {sorted(without)}"
 
 
-# These commands only show something.
-SHOWS = re.compile(r"\b(list|show|info|console)\b")
-
-
 @test(60)
 def every_condition_with_a_command_has_a_test_that_follows_it():
     """A last resort is not the remedy, so it needs no such test. Neither does a command of the host, such as apt."""
     remedied = set()
     kinds = re.findall(r'\.check = "([^"]+)"(.*?)\.severity', read("server/model/conditions.c"), re.S)
     for check, fields in kinds:
-        fix = re.sub(r'(?<!\\)"\s+"', "", fields.partition("CONDITION_LAST_RESORT")[0])
-        if any(not SHOWS.search(one) for one in re.findall(r'\\"covey (.+?)\\"', fix)):
+        count = re.sub(r'(?<!\\)"\s+"', "", fields.partition(".last_resort")[0].partition(".actions")[0]).count("{}")
+        if any(TYPES[COMMANDS[name]].effect == "CHANGES" for name in re.findall(r"\{ACTION_(\w+)", fields)[:count]):
             remedied.add(check)
     followed = {check for path in pathlib.Path(ROOT, "tests").glob("c*/**/*.py")
                 for checks in re.findall(r'\bends=("[a-z-]+"|\([^)]+\))', path.read_text(encoding="utf-8"))

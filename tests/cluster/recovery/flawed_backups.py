@@ -92,7 +92,7 @@ def advice_about_a_torn_backup_quotes_the_name_of_its_volume() -> None:
     back_up(server, f"{VOLUMES}/x%3Bid", scheduled=True)
     server.covey("config", "unset", "web", "backups.freeze")
     problem, = wait_until(lambda: problems(server, "backup-flawed"), SECONDS, "the condition")
-    assert "covey backup create off default/'x;id'" in problem["fix"], problem
+    assert "covey backup create off 'default/x;id'" in problem["fix"], problem
     remove_pool(server)
 
 

@@ -65,7 +65,7 @@ def older_database_keeps_the_data_of_a_failover():
         first.covey("replica", "update", name)
     assert home.name not in locations(first, "Running").values()
 
-    first.covey(*advised_commands(found["unwanted"], ends="unlisted-data")[-1])
+    first.covey(*advised_commands(found["unwanted"], ends="unlisted-data", does="warning delete")[-1])
     assert checksums_of_copy(first, "unwanted") == old["unwanted"]
     said = recover(first, found["web"])
     assert f'replaces "web" on {home.name}' in said and 'Container "later"' in said, said

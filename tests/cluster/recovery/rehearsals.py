@@ -179,7 +179,7 @@ def rehearsal_is_isolated():
     volume_backup.unlink()
     fails(member, "no backup of the attached volume default/data", "web")
     member.covey("storage", "volume", "set", "default", "data", "backups.schedule=@never")
-    follow_fix(member, "--command", "test ! -e /data/note", ends="rehearsal")
+    follow_fix(member, "--command", "test ! -e /data/note", ends="rehearsal", does="backup rehearse")
     wait_until_gone(cluster, before)
     member.covey("config", "unset", "web", "security.protection.delete")
     member.covey("delete", "--force", "web")

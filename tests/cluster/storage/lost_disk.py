@@ -116,7 +116,7 @@ def emptied_pool_is_reported_as_lost():
 
     def recreate():
         problem, = (one for one in first.rest.get("/1.0/cluster/problems") if one["check"] == "pool-unavailable")
-        command = advised_commands(problem, ends="pool-unavailable")[-1]
+        command = advised_commands(problem, ends="pool-unavailable", does="storage create")[-1]
         first.covey(*({"DRIVER": "dir", "source=NEW-DISK": f"source={directory}"}.get(one, one) for one in command))
         wait_until(is_usable, SECONDS, "a new replica", every=1)
         wait_for_updates(first)

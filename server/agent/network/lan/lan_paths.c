@@ -51,8 +51,9 @@ static void describe_fault(const struct network *network, const struct members *
     const char *host = members->count > 1 ? members->own->name : "the host";
     if (parent->fault == BRIDGE_MISSING) {
         out->cause = arena_printf(arena, "The bridge %s does not exist on %s", parent->name, host);
-        out->advice = advise(arena,
-                             "Create the bridge; %p on %s prints its configuration. To use another bridge, run %p.", ACTION(arena, BRIDGE_CONFIG), host, advise_other_bridge(network, members->count > 1 ? host : NULL, arena));
+        out->advice = advise(
+            arena, "Create the bridge; %p on %s prints its configuration. To use another bridge, run %p.",
+            ACTION(arena, BRIDGE_CONFIG), host, advise_other_bridge(network, members->count > 1 ? host : NULL, arena));
     } else if (parent->fault == BRIDGE_DOWN) {
         out->cause = arena_printf(arena, "The bridge %s is down on %s", parent->name, host);
         out->advice = advise(arena, "Run \"ip link set %s up\" on %s.", parent->name, host);
@@ -64,8 +65,8 @@ static void describe_fault(const struct network *network, const struct members *
                                     .config = {{"mtu", arena_printf(arena, "%d", (int)parent->mtu)}}));
     } else {
         out->cause = arena_printf(arena, "The bridge %s does not filter VLANs on %s", parent->name, host);
-        out->advice = advise(arena,
-                             "Turn on its VLAN filtering; %p on %s prints the configuration.", ACTION(arena, BRIDGE_CONFIG, .name = parent->name, .flags = "vlans=LIST"), host);
+        out->advice = advise(arena, "Turn on its VLAN filtering; %p on %s prints the configuration.",
+                             ACTION(arena, BRIDGE_CONFIG, .name = parent->name, .flags = "vlans=LIST"), host);
     }
 }
 
@@ -90,8 +91,9 @@ static void describe_silence(const struct network *network, const char *own, con
                              "use another bridge, run %p.",
                              own, frames, advise_other_bridge(network, own, arena));
     } else {
-        out->advice = advise(arena,
-                             "Make the LAN's interface a connected port of %s on %s%s%s; %p there prints the configuration.", bridge, own, vlan != NULL ? ", with VLAN " : "", vlan != NULL ? vlan : "", ACTION(arena, BRIDGE_CONFIG));
+        out->advice = advise(
+            arena, "Make the LAN's interface a connected port of %s on %s%s%s; %p there prints the configuration.",
+            bridge, own, vlan != NULL ? ", with VLAN " : "", vlan != NULL ? vlan : "", ACTION(arena, BRIDGE_CONFIG));
     }
 }
 

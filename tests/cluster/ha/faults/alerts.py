@@ -17,6 +17,6 @@ def receiver_down(cluster):
     assert cluster[1].covey("alert", "test", "hook", check=False).returncode == 1
     problem = yield Finding("alerts", "hook", "500")
     web.respond = lambda request: 200
-    run_fix(cluster[1], problem, ends="alerts")
+    run_fix(cluster[1], problem, ends="alerts", does="alert test")
     yield
     cluster[1].covey("alert", "remove", "hook")

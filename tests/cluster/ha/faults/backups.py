@@ -14,7 +14,7 @@ def backups_do_not_run(cluster):
     yield Finding("backup", "Database", 'Backup target "absent" not found')
     member.covey("config", "set", "backups.database.target=", 'backups.unconfirmed_restore={"complete": true}')
     for problem in (yield (Finding("restore-unconfirmed", "paused"),)):
-        run_fix(member, problem, ends="restore-unconfirmed")
+        run_fix(member, problem, ends="restore-unconfirmed", does="backup confirm")
 
 
 @fault("rehearsal")
@@ -40,7 +40,7 @@ def earlier_version_has_stored_a_target_without_a_key(cluster):
                  f"INSERT INTO config (key, value) VALUES ('backups.target.plain.directory', '{directory}')")
     member.covey("config", "set", "backups.target.plain.grace_period=90")
     problem = yield Finding("backup-unencrypted", '"plain" has no encryption_key')
-    run_fix(member, problem, ends="backup-unencrypted")
+    run_fix(member, problem, ends="backup-unencrypted", does="backup target edit")
     yield
     member.covey("backup", "target", "remove", "plain")
 
@@ -56,7 +56,7 @@ def repository_is_damaged_or_missing(cluster):
     assert member.covey("backup", "verify", "off", check=False).returncode == 1
     problem = yield Finding("backup-damage", key, "covey backup verify")
     member.rest.delete(query("backups", key))
-    run_fix(member, problem, ends="backup-damage")
+    run_fix(member, problem, ends="backup-damage", does="backup verify")
     yield
     key = back_up(member, "/1.0/storage-pools/default/volumes/custom/v")
     away = top.rename(top.with_name("away"))
@@ -64,7 +64,7 @@ def repository_is_damaged_or_missing(cluster):
     cluster.clock.next_hour()
     problem, _ = yield Finding("backup-maintenance", "pruning", "has failed"), Finding("backup-damage", key)
     away.rename(top)
-    run_fix(member, problem, ends="backup-maintenance")
+    run_fix(member, problem, ends="backup-maintenance", does="backup prune")
     member.covey("storage", "volume", "delete", "default", "v")
 
 
@@ -79,7 +79,7 @@ def set_has_lost_a_volume(cluster):
     volume, = (one["key"] for one in member.rest.get(f"{TARGET}/backups") if one["name"] == "part")
     member.rest.delete(query("backups", volume))
     problem = yield Finding("backup-flawed", "has lost 1 of its volumes", url="/1.0/instances/partial")
-    run_fix(member, problem, ends="backup-flawed")
+    run_fix(member, problem, ends="backup-flawed", does="backup create")
     yield
     member.rest.delete(query("backups", key))
     member.covey("delete", "partial")

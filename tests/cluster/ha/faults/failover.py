@@ -60,7 +60,7 @@ def forced_shutdown_suspends_the_failover(cluster):
     home.expected_down = True
     home.admin("shutdown", "--force")
     run_fix(first, (yield Finding("failover-suspended", member=home, url="/1.0/instances/db")), "--force",
-            ends="failover-suspended")
+            ends="failover-suspended", does="replica promote")
     assert locations(first)["db"] != home.name
     home.stop().start()
     wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
@@ -80,7 +80,7 @@ def replicated_volume_is_emptied(cluster):
     first.covey("storage", "volume", "file", "delete", "default", "data/order")
     first.covey("replica", "update", "shop")
     run_fix(first, (yield Finding("replica-emptied", "volume default/data", url="/1.0/instances/shop")),
-            ends="replica-emptied")
+            ends="replica-emptied", does="storage volume restore")
     assert first.covey("storage", "volume", "file", "pull", "default", "data/order", "-").stdout == "paid"
     first.covey("replica", "update", "shop")
     yield
@@ -101,7 +101,7 @@ def replica_cannot_be_read(cluster):
     holder.start()
     cluster.wait_online()
     run_fix(first, (yield Finding("replica-unverified", "was not compared", url="/1.0/instances/shop")),
-            ends="replica-unverified")
+            ends="replica-unverified", does="replica verify")
     yield
     first.covey("delete", "shop")
     first.covey("config", "unset", "cluster.healing_threshold")

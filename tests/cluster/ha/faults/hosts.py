@@ -56,7 +56,8 @@ def certificate_expires(cluster):
     subprocess.run(["openssl", "req", "-x509", "-key", f"{cert}.key", "-sha384", "-days", "2", "-subj", "/CN=expiring",
                     "-out", f"{cert}.crt"], check=True, capture_output=True)
     cluster[1].rest.post("/1.0/certificates", {"type": "metrics", "certificate": certificate_body(cert)})
-    run_fix(cluster[1], (yield Finding("certificate", "trusted certificate")), ends="certificate")
+    problem = yield Finding("certificate", "trusted certificate")
+    run_fix(cluster[1], problem, ends="certificate", does="config trust remove")
 
 
 @fault("bgp")
@@ -105,8 +106,8 @@ def stored_state_is_unusable(cluster):
                                     Finding("autostart", shared, url="/1.0/instances/boots"))
     os.mkdir(shared)
     first.covey(*advised_commands(autostart, ends="autostart")[-1], check=False)  # it may have started already
-    run_fix(first, value, ends="stored-value")
-    run_fix(first, keys, ends="inactive-keys")
+    run_fix(first, value, ends="stored-value", does="profile unset")
+    run_fix(first, keys, ends="inactive-keys", does="config unset")
     yield
     first.covey("delete", "--force", "boots")
     first.covey("profile", "delete", "old")

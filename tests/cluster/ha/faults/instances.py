@@ -25,7 +25,7 @@ def failed_restart(cluster):
     assert source in member.admin("doctor", check=False).stdout  # at once, not only after the periodic check
     problem = yield Finding("instance", "web", source, member=member, url="/1.0/instances/web")
     os.mkdir(source)
-    run_fix(member, problem, ends="instance")
+    run_fix(member, problem, ends="instance", does="start")
     yield
     member.covey("stop", "web", "--force")
     os.rmdir(source)
@@ -121,7 +121,7 @@ def missing_and_lost_devices(cluster):
         problems = yield (Finding("device", "http", "process has exited", member=member),
                           Finding("device", "eth0", "interface app0", member=member))
     wait_until(lambda: listens(member) and table in member.tables(), SECONDS, "the restored proxies")
-    run_fix(member, problems[1], "--force", ends="device")
+    run_fix(member, problems[1], "--force", ends="device", does="restart")
     yield
     member.covey("delete", "app", "--force")
     member.shell("ip", "link", "del", "plain0")

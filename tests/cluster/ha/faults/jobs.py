@@ -12,7 +12,7 @@ def hanging_restart_blocks_an_evacuation(cluster):
     restart = hang_in(first, "stuck", "restart")
     evacuation = first.rest.post(f"/1.0/cluster/members/{host.name}/state", {"action": "evacuate"}, wait=False)["id"]
     problem = yield Finding("job", restart, "Restarting instance", url="/1.0/instances/stuck")
-    run_fix(first, problem, ends="job")
+    run_fix(first, problem, ends="job", does="operation delete")
     assert await_end(first, evacuation)["status"] == "Success"
     first.covey("delete", "--force", "stuck")
     first.covey("cluster", "restore", host.name, "--force")
@@ -31,4 +31,5 @@ def failover_without_a_loss_leaves_a_copy(cluster):
     wait_until(lambda: "db-lost" in locations(first, "Stopped"), SECONDS, "the old copy")
     first.covey("cluster", "restore", home.name, "--force")
     first.covey("delete", "--force", "db")
-    run_fix(first, (yield Finding("lost-copy", "db-lost", member=home, url="/1.0/instances/db-lost")), ends="lost-copy")
+    problem = yield Finding("lost-copy", "db-lost", member=home, url="/1.0/instances/db-lost")
+    run_fix(first, problem, ends="lost-copy", does="delete")

@@ -1,5 +1,5 @@
 """Members that die, are healed or evacuated, or differ from the others."""
-from faults import Finding, advised_commands, fault, run_fix
+from faults import Finding, fault, run_fix
 from harness import wait_until
 
 SECONDS = 120
@@ -48,10 +48,9 @@ def dead_member(cluster):
                                  Finding("instance-down", "has not been restored", url=web),
                                  Finding("replica-missing", f"{dead.name}: is evacuated"))
     assert "maintenance" not in state_of(cluster, dead)[1] and not runs(cluster, "web")
-    run_fix(first, restore, "--force", ends="restore")
-    run_fix(first, missing, ends="replica-missing")
-    _, acknowledge, _ = advised_commands((yield Finding("failover", "db-lost")), ends="failover")
-    first.covey(*acknowledge)
+    run_fix(first, restore, "--force", ends="restore", does="cluster restore")
+    run_fix(first, missing, ends="replica-missing", does="replica update")
+    run_fix(first, (yield Finding("failover", "db-lost")), ends="failover", does="doctor --acknowledge")
     yield
     wait_until(lambda: runs(cluster, "web") and runs(cluster, "db"), SECONDS, "both instances to run")
     first.covey("delete", "--force", *first.covey("list", "-c", "n", "-f", "csv").stdout.split())

@@ -72,9 +72,9 @@ def names_on_a_bridge(cluster):
     conflict, omission, keys = yield (
         Finding("name-conflict", "DNS name", member=member, url="/1.0/instances/twin?project=names"),
         Finding("zone", "names0.gw.faults.test", "DNAME"), Finding("inactive-keys", "maas.subnet.ipv4"))
-    run_fix(member, conflict, ends="name-conflict", MEMBER=cluster[2].name)
-    run_fix(member, omission, ends="zone", RECORD="gw")
-    run_fix(member, keys, ends="inactive-keys")
+    run_fix(member, conflict, ends="name-conflict", does="move")
+    run_fix(member, omission, ends="zone", does="network zone record delete", RECORD="gw")
+    run_fix(member, keys, ends="inactive-keys", does="network unset")
     yield
     member.covey("config", "unset", "core.dns_address")
     member.rest.delete("/1.0/projects/names?force=1")

@@ -61,7 +61,7 @@ def host_joins_the_subnet_of_a_network(cluster):
     create_overlay(cluster, "net0", {"ipv4.address": "10.99.0.1/24", "ipv6.address": "none"})
     second.shell("sh", "-ec", "ip link add late0 up type bridge; ip addr add 10.99.1.7/16 dev late0")
     problem = yield Finding("subnet-overlap", "10.99.0.0/24", "10.99.0.0/16", "late0", member=second, url=URL)
-    run_fix(first, problem, ends="subnet-overlap")
+    run_fix(first, problem, ends="subnet-overlap", does="network set")
     yield
     second.shell("ip", "link", "del", "late0")
     first.rest.delete(URL)

@@ -22,8 +22,9 @@ def creation_fails_on_one_member(cluster):
                 Finding("network-errored", broken.name, url="/1.0/networks/taken0"))
     yield findings
     cluster.leader().restart()  # The next leader has not seen the failures, but must still know their causes.
-    for problem in (yield findings):
-        run_fix(first, problem, ends=("pool-errored", "network-errored"))
+    pool, network = yield findings
+    run_fix(first, pool, ends="pool-errored", does="storage delete")
+    run_fix(first, network, ends="network-errored", does="network delete")
     broken.run(["ip", "link", "del", "taken1"], check=False)
 
 
@@ -38,7 +39,7 @@ def volume_prevents_replicas(cluster):
                             url="/1.0/instances/shop")
     (forecast,) = first.rest.get(f"/1.0/cluster/what-if?members={first.name}")["instances"]
     assert 'volume "data"' in forecast["reason"] and "yet" not in forecast["reason"], forecast
-    run_fix(first, problem, ends="replica-impossible")
+    run_fix(first, problem, ends="replica-impossible", does="config set")
     yield
     first.covey("delete", "shop")
     first.covey("storage", "volume", "delete", "default", "data")

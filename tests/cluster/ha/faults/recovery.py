@@ -11,6 +11,6 @@ def volume_is_newer_than_the_database(cluster):
                  " epoch) SELECT 8, 'unsearched-' || id, node_id, storage_pool_id, '', 'rescue', 'unsearched', '', -1"
                  " FROM storage_pools_nodes")
     problem = yield Finding("unlisted-data", 'volume "later"', member=member, url="/1.0/storage-pools/default")
-    member.covey(*advised_commands(problem, ends="unlisted-data")[0], stdin="yes\nyes\n")
+    member.covey(*advised_commands(problem, ends="unlisted-data", does="admin recover")[0], stdin="yes\nyes\n")
     yield
     member.covey("storage", "volume", "delete", "default", "later")

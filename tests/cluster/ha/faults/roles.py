@@ -9,7 +9,7 @@ def group_operates_an_unrestricted_project(cluster):
     member.covey("auth", "group", "create", "tenants")
     member.covey("auth", "group", "permission", "add", "tenants", "project", "unguarded", "operator")
     for problem in (yield (Finding("roles", "unguarded", "tenants"),)):
-        run_fix(member, problem, ends="roles")
+        run_fix(member, problem, ends="roles", does="project set")
     yield
     member.covey("auth", "group", "delete", "tenants")
     member.covey("project", "delete", "unguarded")

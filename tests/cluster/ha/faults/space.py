@@ -33,7 +33,7 @@ def pool_grows_steadily(cluster):
     for command in (("storage", "info", "small"), ("status",)):
         text = member.covey(*command, check=False).stdout
         assert re.search(r"%\), full in about \d+ hours", text), text
-    run_fix(member, problem, ends="pool-filling", **{"size=SIZE": "size=3GiB"})
+    run_fix(member, problem, ends="pool-filling", does="storage set", **{"size=SIZE": "size=3GiB"})
     yield
     member.covey("storage", "volume", "delete", "small", "logs")
     member.covey("storage", "delete", "small")
