@@ -130,6 +130,19 @@ static bool has_kind(const struct thread *thread, const char *check)
     return false;
 }
 
+/* A fault that moves with its instance ends on one member, and begins on another. */
+static bool has_moved(const struct thread *thread, const Covey__V1__Warning *warning)
+{
+    for (size_t i = 0; i < thread->open_count && str_prefix(warning->entity_url, "/1.0/instances/"); i++) {
+        const Covey__V1__Alert *sent = thread->open[i];
+        if (str_eq(sent->check, warning->check) && str_eq(sent->entity_url, warning->entity_url) &&
+            !str_eq(sent->location, warning->location)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool thread__is_recovery(const struct alert_condition *condition)
 {
     return condition->identity.kind == WARNING_AWAITS_RESTORE || condition->identity.kind == WARNING_REPLICA_STARTED;
@@ -149,7 +162,7 @@ bool thread__has_news(const struct thread *thread, const struct alert_condition 
         return condition->needs_own_fix && identity->severity == WARNING_HIGH && !has_kind(thread, check);
     }
     if (!condition->is_symptom) {
-        return true; /* a second fault of the same object, or the same fault elsewhere */
+        return !has_moved(thread, condition->warning); /* a second fault of the object, or the same one elsewhere */
     }
     return identity->kind == WARNING_OFFLINE_MEMBER && !has_kind(thread, check);
 }

@@ -70,8 +70,9 @@ class Delivery:
 
     def false_worsenings(self):
         for alert in [one for one in self.alerts if one["state"] == "began" and "worse" in one["note"]]:
-            if alert["check"] in RECOVERY_STEPS or (
-                    self.recovers_since and seconds_of(alert["changed_at"]) > self.recovers_since):
+            is_late = self.recovers_since and seconds_of(alert["changed_at"]) > self.recovers_since
+            # The repair of a second disk only makes its earlier loss known.
+            if alert["check"] in RECOVERY_STEPS or is_late and alert["check"] != "disk-lost":
                 yield f"the recovery has made it worse: {alert['description']}"
 
 

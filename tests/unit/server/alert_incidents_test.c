@@ -125,6 +125,7 @@ static struct alert_condition describe(const struct scene_condition *grouped, si
     warning->check = problem->check;
     warning->type = (char *)condition_kind(grouped->kind)->name;
     warning->location = problem->location;
+    warning->entity_url = problem->entity_url;
     warning->description = problem->description;
     warning->fix = problem->fix;
     warning->count = world.counts[number];
@@ -541,6 +542,19 @@ static void return_after_failover_raises_no_quorum_alert(void **state)
     }
 }
 
+static void fault_that_moves_with_its_instance_is_not_worse(void **state)
+{
+    begin(WARNING_CRASH_CONSISTENT, "node1", instance(0), "");
+    pass(5 * MINUTE);
+    end(0);
+    begin(WARNING_CRASH_CONSISTENT, "node3", instance(0), "");
+    pass(20 * MINUTE);
+    assert_int_equal(world.message_count, 1);
+    end(0);
+    pass(5 * MINUTE);
+    assert_int_equal(world.message_count, 2);
+}
+
 static void short_outage_is_one_entry(void **state)
 {
     begin(WARNING_OFFLINE_MEMBER, "node2", NODE2, "");
@@ -590,6 +604,7 @@ int main(void)
         TEST(maintenance_is_sent_only_if_it_goes_wrong),
         TEST(acknowledged_incident_is_silent_and_keeps_its_loss),
         TEST(return_after_failover_raises_no_quorum_alert),
+        TEST(fault_that_moves_with_its_instance_is_not_worse),
         TEST(short_outage_is_one_entry),
         TEST(incident_that_version_0_4_has_sent_ends_once),
     };
