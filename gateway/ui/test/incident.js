@@ -1,7 +1,7 @@
 /** A host loses power. The overview tells that as one incident, and the screens stay usable on a phone. */
 import assert from "node:assert/strict";
 
-import { reveal } from "./repair_support.js";
+import { remedy, reveal } from "./repair_support.js";
 import {
   MANUAL_WINDOW,
   NARROW_PX,
@@ -68,16 +68,24 @@ async function onPhone(page) {
   await until(async () => (await api("/instances/web1")).status === "Running");
 }
 
+/** The lost data and its buttons outlast the acknowledgement and the host's return. */
 async function acknowledge(page) {
   await page.setViewportSize(MANUAL_WINDOW.viewport);
   const story = incident(page, "node3 is offline");
   await button(story, "Acknowledge").click();
   await story.getByText("Acknowledged", { exact: true }).waitFor();
-  await page.reload();
-  await story.getByText("Acknowledged", { exact: true }).waitFor();
   await reveal(page, story.getByText("What was lost", { exact: true }));
-  await button(story, "Delete db-lost").waitFor();
   await button(story, "Remove node3").waitFor();
+
+  await host("start", "node3");
+  await until(async () => (await api("/cluster/members/node3")).status === "Evacuated");
+  await covey("cluster", "restore", "node3", "--force");
+  await page.reload();
+  const loss = incident(page, "node3 could not run instances");
+  await loss.getByText("Acknowledged", { exact: true }).waitFor();
+  await reveal(page, loss.getByText("What was lost", { exact: true }));
+  await remedy(page, "Browse db-lost");
+  await remedy(page, "Delete db-lost");
 }
 
 await inBrowser(async (open) => {

@@ -37,7 +37,7 @@ export function useShouldRun(instance?: Instance): boolean {
   return value.some(({ type, entity_url: url }) => type.includes("should run") && linkToObject(url) === own);
 }
 
-export function acknowledge(uuid: string): Promise<unknown> {
+function acknowledge(uuid: string): Promise<unknown> {
   return change<UpdateWarningRequest>("PUT", apiUrl(segments`/warnings/${uuid}`), { status: "acknowledged" });
 }
 

@@ -23,7 +23,6 @@ import { MoveButton } from "../instance/move";
 import { setState, start } from "../instance/power";
 import { CephRemovalButton } from "../storage/ceph";
 import { RecreateButton } from "../storage/repair";
-import { acknowledge } from "../warnings";
 import { COPY_REMEDIES } from "./copies";
 import { OBJECT_REMEDIES } from "./objects";
 import { SETTING_REMEDIES } from "./settings";
@@ -142,8 +141,6 @@ function remedies(): Record<string, Remedy> {
         />
       ),
     "warning list": () => visit("Show the warnings", "warnings"),
-    "doctor --acknowledge": ({ name }) =>
-      name && act("Close the report", "The report is closed.", () => acknowledge(name)),
     "alert test": ({ name }) =>
       name ? <Action run={() => sendTest(name)}>Send a test</Action> : visit("Show the receivers", "alerts"),
     "acme renew": () => act("Order again", "The certificate was renewed.", () => change("POST", apiUrl("/acme/renew"))),
