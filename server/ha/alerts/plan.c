@@ -270,7 +270,8 @@ static void plan_beginning(struct planner *planner, const struct entry *entry)
     }
     struct alert_record next = {identity->key, condition->occurrence, .ended_ns = identity->changed_ns};
     const bool is_covered = (thread->told != NULL || thread->lasts) && (condition->is_effect || condition->is_symptom);
-    if (!identity->current && (!passes_filter(planner, condition) || is_covered)) {
+    const bool is_handled = identity->kind == WARNING_LOST_COPY; /* a person has ended it */
+    if (!identity->current && (!passes_filter(planner, condition) || is_covered || is_handled)) {
         change_silently(planner, next, false); /* or it would be news once the filter or the incident has changed */
         return;
     }
