@@ -435,6 +435,14 @@ def errors_name_what_is_missing(member):
                            ("exec c1 ls -l", "unknown flag: -l; put -- before a command that has flags of its own"),
                            ("cluster list", 'part of a cluster; "covey cluster form" creates one'),
                            ("info busybx", 'Instance "busybx" not found'),
+                           ("image alias delete busybx", 'Image alias "busybx" not found'),
+                           ("storage show none", 'Storage pool "none" not found'),
+                           ("network show none", 'Network "none" not found'),
+                           ("network forward list none", 'Network "none" not found'),
+                           ("network acl show none", 'Network ACL "none" not found'),
+                           ("network zone show none", 'Network zone "none" not found'),
+                           ("operation show none", 'Operation "none" not found'),
+                           ("warning show none", 'Warning "none" not found'),
                            ("profile show busybx", 'Profile "busybx" not found')):
         result = member.covey(*command.split(), check=False)
         assert result.returncode == 1 and error in result.stderr, (command, result.stderr)

@@ -13,7 +13,6 @@
 #include "server/model/keys/spelling.h"
 #include "proto/core/hint.h"
 #include "proto/rpc/omitted.h"
-#include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -68,41 +67,40 @@ static void add_common(const struct cli *cli, const struct covey_client *client,
         json_object_set_new(request, "all-projects", json_true());
 }
 
-/* Small letters without spaces: "Storage pool" and "StoragePool" become the same. */
-static void squeeze(const char *text, size_t len, char *out, size_t size)
-{
-    size_t at = 0;
-    for (size_t i = 0; i < len && at + 1 < size; i++)
-        if (text[i] != ' ')
-            out[at++] = (char)tolower((unsigned char)text[i]);
-    out[at] = 0;
-}
+/* By the cause: the word in the methods about such an object, and the field that names it in other requests. */
+static const struct {
+    const char *word, *field;
+} missing_objects[] = {
+    [CAUSE_NO_PROJECT] = {"Project", "project"},    [CAUSE_NO_INSTANCE] = {"Instance", "instance"},
+    [CAUSE_NO_IMAGE] = {"Image", "image"},          [CAUSE_NO_PROFILE] = {"Profile", "profile"},
+    [CAUSE_NO_NETWORK] = {"Network", "network"},    [CAUSE_NO_SNAPSHOT] = {"Snapshot", "snapshot"},
+    [CAUSE_NO_MEMBER] = {"Member", "target"},       [CAUSE_NO_ZONE] = {"NetworkZone", "zone"},
+    [CAUSE_NO_RECORD] = {"NetworkZoneRecord", ""},  [CAUSE_NO_ACL] = {"NetworkAcl", ""},
+    [CAUSE_NO_PEER] = {"NetworkPeer", ""},          [CAUSE_NO_POOL] = {"StoragePool", ""},
+    [CAUSE_NO_BACKUP] = {"InstanceBackup", ""},     [CAUSE_NO_CLUSTER_GROUP] = {"ClusterGroup", ""},
+    [CAUSE_NO_CERTIFICATE] = {"Certificate", ""},   [CAUSE_NO_LOGIN] = {"Login", ""},
+    [CAUSE_NO_OPERATION] = {"Operation", ""},       [CAUSE_NO_WARNING] = {"Warning", ""},
+};
 
 /* "Image not found" says which one, when it is what the method is about: `Image "busybx" not found`. */
 static void name_missing(const struct cli *cli, const char *method, const json_t *request, struct error *err)
 {
     static const char *const keys[] = {"old_name", "name", "fingerprint", "uuid", "id"};
     static const char end[] = " not found";
-    char label[64], object[96];
+    if (err->cause >= sizeof(missing_objects) / sizeof(*missing_objects) || !missing_objects[err->cause].word)
+        return;
     size_t len = strlen(err->text), kind = len > sizeof(end) ? len - sizeof(end) + 1 : 0;
-    if (!kind || strcmp(err->text + kind, end) != 0)
+    if (!kind || strcmp(err->text + kind, end) != 0 || err->text[kind - 1] == '"') /* no place for the name, or it is there */
         return;
-    const char *from = err->text; /* behind what was being done: "Fetch profile: Profile not found" */
-    for (const char *at; (at = strstr(from, ": ")) != NULL;)
-        from = at + 2;
-    squeeze(from, (size_t)(err->text + kind - from), label, sizeof(label));
-    squeeze(method, strlen(method), object, sizeof(object));
-    const bool member = strcmp(label, "clustermember") == 0; /* what a request is about, or where it shall be done */
-    const char *slash = strchr(object, '/'), *name = json_text(request, member ? "target" : label);
-    if (!*name && (!slash || !strstr(slash, member ? "member" : label)))
+    const char *slash = strchr(method, '/'), *name = json_text(request, missing_objects[err->cause].field);
+    if (!*name && (!slash || !strstr(slash, missing_objects[err->cause].word)))
         return;
-    if (!*name && strcmp(label, "networkzone") == 0) /* in a request about a record, `name` is the record's */
-        name = json_text(request, "zone");
     for (size_t i = 0; i < sizeof(keys) / sizeof(*keys) && !*name; i++)
         name = json_text(request, keys[i]);
     const bool new = cli->command != NULL && (strcmp(cli->command->path, "launch") == 0 || strcmp(cli->command->path, "init") == 0);
-    char *of_registry = strcmp(label, "image") == 0 ? registry_remote_advise(cli, name) : NULL;
-    const char *advice = of_registry ? of_registry : new && strcmp(label, "image") == 0 ? "for an image of the public server, use images:<name>" : NULL;
+    const bool image = err->cause == CAUSE_NO_IMAGE && !strstr(method, "ImageAlias");
+    char *of_registry = image ? registry_remote_advise(cli, name) : NULL;
+    const char *advice = of_registry ? of_registry : new && image ? "for an image of the public server, use images:<name>" : NULL;
     char *text = xasprintf("%.*s \"%s\"%s%s%s", (int)kind, err->text, name, end, advice ? "; " : "", advice ? advice : "");
     free(of_registry);
     if (*name)

@@ -118,6 +118,8 @@ static int fake_answer(struct rpc_call *call, const ProtobufCMessage *request, P
     pthread_mutex_unlock(&fake.lock);
     if (status || !text) {
         status = error_set(err, status ? status : STATUS_UNIMPLEMENTED, "%s", text ? text : "no answer set");
+        if (status == STATUS_NOT_FOUND && strcmp(method->name, "GetProfile") == 0)
+            err->cause = CAUSE_NO_PROFILE;
         free(text);
         return status;
     }
