@@ -111,11 +111,12 @@ bool restore_forget_omissions(struct restore *run, const char *label, bool only_
 {
     json_t *omitted = json_object_get(run->state, "omitted"), *one = NULL;
     const size_t count = json_object_size(omitted);
-    const char *prefix = arena_printf(&run->arena, "%s: ", label), *text = NULL;
+    const char *text = NULL;
     void *next = NULL;
     json_object_foreach_safe(omitted, next, text, one)
     {
-        if (str_prefix(text, prefix) && (!only_of_choice || json_is_true(json_object_get(one, "of_choice")))) {
+        if (str_eq(json_text(one, "label"), label) &&
+            (!only_of_choice || json_is_true(json_object_get(one, "of_choice")))) {
             json_object_del(omitted, text);
         }
     }
