@@ -22,7 +22,7 @@ def fetch(api, operation):
 
 
 def end_operations(api):
-    """Returns a creation, a failure and a command."""
+    """Returns a creation, a failure, a command, and a failure with remedies."""
     created = api.wait(api.call("Instances/CreateInstance", **INSTANCE))
     assert created.done and not created.HasField("error"), created
     name = api.call("Instances/GetInstance", name=created.result.instance).name
@@ -35,7 +35,11 @@ def end_operations(api):
     assert command.result.exit_status == 3, command
     log = api.stream("Instances/GetInstanceLog", [{"name": "c1", "file": command.result.stdout_log}])
     assert b"".join(part.data for part in log) == b"hi\n"
-    return [created, failed, command]
+    api.wait(api.call("Instances/UpdateInstanceState", name="c1", action="freeze"))
+    frozen = api.wait(api.call("Instances/UpdateInstanceState", name="c1", action="stop", timeout=SECONDS))
+    assert frozen.refusal.remedies, frozen
+    api.wait(api.call("Instances/UpdateInstanceState", name="c1", action="unfreeze"))
+    return [created, failed, command, frozen]
 
 
 @test(240, cost="long")
@@ -63,6 +67,7 @@ def finished_operations_are_kept():
     for operation in ended:
         for kept in (fetch(api, operation), api.wait(operation)):
             assert (kept.status, kept.error, kept.result) == (operation.status, operation.error, operation.result), kept
+            assert kept.refusal == operation.refusal, kept
         fails("NOT_FOUND", "", fetch, outsider, operation)
     assert "hunter2" not in str(fetch(api, secret))
     shown = fetch(viewer, ended[2]).result
