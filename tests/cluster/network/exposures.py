@@ -174,5 +174,20 @@ def acls_decide_whether_a_port_is_reachable() -> None:
     expect(blocked, False)
     assert "A rule of the ACL guard" in findings()[0]["description"]
 
+    member.covey("network", "unset", NAME, "security.acls")
+    expect("online", True)
+    member.covey("network", "acl", "create", "own")
+    member.covey("config", "device", "override", "web", "eth0", "security.acls=own")
+    expect(blocked, False)
+    run_fix(member, findings()[0], ends="backend")
+    wait_until(lambda: ",online" in member.covey("expose", "list", "-f", "csv").stdout, SECONDS, "the next probe")
+    expect("online", True)
+    member.covey("profile", "create", "guarded")
+    member.covey("profile", "device", "add", "guarded", "eth0", "nic", f"network={NAME}", "security.acls=guard")
+    member.covey("profile", "add", "web", "guarded")
+    expect("online", True)  # The instance's own device overrides it.
+    member.covey("config", "device", "remove", "web", "eth0")
+    expect(blocked, False)
+
 
 main()

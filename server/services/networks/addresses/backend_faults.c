@@ -150,7 +150,7 @@ int backends_read_holder(struct sql *sql, void *ud, struct error *err)
     const bool ipv4 = address_parse(holder->address, &address) == 0 && strchr(holder->address, ':') == NULL;
     struct sql_stmt *row =
         sql_query(sql,
-                  "SELECT i.node_id, p.name, i.name, a.options FROM networks_addresses AS a"
+                  "SELECT i.node_id, p.name, i.name, a.options, i.id, a.device FROM networks_addresses AS a"
                   " JOIN instances AS i ON i.id = a.instance_id JOIN projects AS p ON p.id = i.project_id"
                   " WHERE a.network_id = ?1 AND a.ipv4 = ?2 OR a.network_id = ?1 AND a.ipv6 = ?3",
                   "iis", holder->network, (int64_t)(ipv4 ? ipv4_number(&address) : 0), holder->address);
@@ -159,6 +159,8 @@ int backends_read_holder(struct sql *sql, void *ud, struct error *err)
         holder->project = arena_strdup(holder->arena, sql_text(row, 1));
         holder->name = arena_strdup(holder->arena, sql_text(row, 2));
         holder->options = arena_strdup(holder->arena, sql_text(row, 3));
+        holder->instance = sql_int(row, 4);
+        holder->device = arena_strdup(holder->arena, sql_text(row, 5));
     }
     return sql_done(row, err);
 }

@@ -2,6 +2,7 @@
 #include "backend_health.h"
 
 #include "backends.h"
+#include "bridge_nics.h"
 #include "covey/internal/v1/backends.call.h"
 #include "proto/core/cleanup.h"
 #include "server/cluster/members.h"
@@ -60,36 +61,57 @@ static int add_acls(struct sql *sql, int64_t project, const struct settings *use
     return STATUS_OK;
 }
 
-/* A NIC on OVN has its own ACLs together with those of its network. */
-static int add_acls_of_nic(struct sql *sql, const struct stored_network *network, const char *address,
-                           struct acl_filter *filter, struct arena *arena, struct error *err)
+/* A connection must pass both filters. */
+struct backend_filters {
+    struct acl_filter network, nic;
+};
+
+/* OVN applies a NIC's ACLs together with those of its network. On an overlay, they are a second filter. */
+static int add_acls_of_nic(struct sql *sql, const struct stored_network *network, bool is_ovn, const char *address,
+                           struct backend_filters *filters, struct arena *arena, struct error *err)
 {
-    struct address_holder holder = {.network = network->row.id, .address = address, .arena = arena, .options = "{}"};
+    struct address_holder holder = {.network = network->row.id, .address = address, .arena = arena};
+    struct settings options;
     if (backends_read_holder(sql, &holder, err) != STATUS_OK) {
         return (int)err->code;
     }
-    const struct settings options = ovn_nic_options_read(holder.options, arena);
-    return add_acls(sql, network->project_id, &options, filter, arena, err);
+    if (holder.member == 0) {
+        return STATUS_OK;
+    }
+    if (is_ovn) {
+        options = ovn_nic_options_read(holder.options, arena);
+    } else if (bridge_nic_read_options(sql, holder.instance, holder.device, &options, arena, err) != STATUS_OK) {
+        return (int)err->code;
+    }
+    return add_acls(sql, network->project_id, &options, is_ovn ? &filters->network : &filters->nic, arena, err);
+}
+
+static struct acl_passage find_passage(const struct backend_filters *filters, const struct balancer_endpoint *endpoint)
+{
+    const char *protocol = endpoint->listen->protocol;
+    const struct acl_passage first = acl_passage_find(&filters->network, protocol, endpoint->address, endpoint->port);
+    const struct acl_passage second = acl_passage_find(&filters->nic, protocol, endpoint->address, endpoint->port);
+    return second.admits > first.admits ? second : first;
 }
 
 int placed_balancer_read_acls(struct sql *sql, struct placed_balancer *placed, struct arena *arena, struct error *err)
 {
     struct stored_network network;
-    struct acl_filter common = {0}, filter = {0};
+    struct backend_filters common = {0}, filters = {0};
     if (network_load_id(sql, placed->network_id, &network, arena, err) != STATUS_OK ||
-        add_acls(sql, network.project_id, &network.config, &common, arena, err) != STATUS_OK) {
+        add_acls(sql, network.project_id, &network.config, &common.network, arena, err) != STATUS_OK) {
         return (int)err->code;
     }
     placed->passages = arena_alloc(arena, (placed->endpoints.count + 1) * sizeof *placed->passages);
     for (size_t i = 0; i < placed->endpoints.count; i++) {
         const struct balancer_endpoint *one = &placed->endpoints.items[i];
         if (i == 0 || one->backend != one[-1].backend) {
-            filter = common;
-            if (placed->is_ovn && add_acls_of_nic(sql, &network, one->address, &filter, arena, err) != STATUS_OK) {
+            filters = common;
+            if (add_acls_of_nic(sql, &network, placed->is_ovn, one->address, &filters, arena, err) != STATUS_OK) {
                 return (int)err->code;
             }
         }
-        placed->passages[i] = acl_passage_find(&filter, one->listen->protocol, one->address, one->port);
+        placed->passages[i] = find_passage(&filters, one);
     }
     return STATUS_OK;
 }

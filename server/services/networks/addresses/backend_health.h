@@ -20,7 +20,7 @@ struct placed_balancer {
 #define PLACED_BALANCER_COLUMNS "b.id, n.id, n.name, n.type, b.listen_address, b.content"
 enum { PLACED_BALANCER_COLUMN_COUNT = 6 };
 int placed_balancer_read(struct sql_stmt *row, struct placed_balancer *out, struct arena *arena, struct error *err);
-/* Probes bypass the ACLs of a network, and on OVN also those of a NIC. This finds what they mean for clients. */
+/* Probes can bypass the ACLs of a network and of a NIC. This finds what they mean for clients. */
 int placed_balancer_read_acls(struct sql *sql, struct placed_balancer *placed, struct arena *arena, struct error *err);
 /* Does both for the load balancer at an address. *out has no endpoints if there is none. */
 int placed_balancer_load(struct sql *sql, int64_t network, const char *address, struct placed_balancer *out,

@@ -30,7 +30,9 @@ struct address_holder {
     struct arena *arena;
     uint64_t member; /* 0 if no instance has the address */
     const char *project, *name;
-    const char *options; /* of its NIC, for ovn_nic_options_read() */
+    int64_t instance;
+    const char *device;
+    const char *options; /* of a NIC on OVN, for ovn_nic_options_read() */
 };
 /* A db_read_fn whose `ud` is a struct address_holder. Finds no instance on a standard bridge. */
 int backends_read_holder(struct sql *sql, void *ud, struct error *err);

@@ -9,17 +9,20 @@
 #include <stdlib.h>
 #include <strings.h>
 
-/* The NICs of instances in the network: their own devices, and those of their profiles that nothing overrides. */
-static const char nics_query[] =
-    "WITH own AS (SELECT instance_id, d.name, key, value FROM instances_devices AS d"
-    "  JOIN instances_devices_config ON instance_device_id = d.id),"
-    " inherited AS (SELECT u.instance_id, d.name, key, value FROM profiles_devices AS d"
-    "  JOIN profiles_devices_config ON profile_device_id = d.id"
-    "  JOIN instances_profiles AS u ON u.profile_id = d.profile_id"
-    "  WHERE NOT EXISTS (SELECT 1 FROM instances_devices WHERE instance_id = u.instance_id AND name = d.name)"
-    "  AND NOT EXISTS (SELECT 1 FROM instances_profiles AS later JOIN profiles_devices AS other"
-    "   ON other.profile_id = later.profile_id AND other.name = d.name"
+/* The options of instances' own devices, and of those of their profiles that nothing overrides. */
+#define WITH_DEVICE_OPTIONS                                                                                            \
+    "WITH own AS (SELECT instance_id, d.name, key, value FROM instances_devices AS d"                                  \
+    "  JOIN instances_devices_config ON instance_device_id = d.id),"                                                   \
+    " inherited AS (SELECT u.instance_id, d.name, key, value FROM profiles_devices AS d"                               \
+    "  JOIN profiles_devices_config ON profile_device_id = d.id"                                                       \
+    "  JOIN instances_profiles AS u ON u.profile_id = d.profile_id"                                                    \
+    "  WHERE NOT EXISTS (SELECT 1 FROM instances_devices WHERE instance_id = u.instance_id AND name = d.name)"         \
+    "  AND NOT EXISTS (SELECT 1 FROM instances_profiles AS later JOIN profiles_devices AS other"                       \
+    "   ON other.profile_id = later.profile_id AND other.name = d.name"                                                \
     "   WHERE later.instance_id = u.instance_id AND later.apply_order > u.apply_order))"
+
+/* The NICs of instances in the network. */
+static const char nics_query[] = WITH_DEVICE_OPTIONS
     " SELECT i.name, p.name, coalesce(max(iif(key = 'hwaddr', value, NULL)), (SELECT c.value FROM instances_config AS c"
     "  WHERE c.instance_id = i.id AND c.key = 'volatile.' || o.name || '.hwaddr'), ''),"
     "  max(iif(key = 'ipv4.address', value, '')), max(iif(key = 'ipv6.address', value, '')), i.node_id"
@@ -67,6 +70,20 @@ const struct bridge_nic *bridge_nics_find(const struct bridge_nics *nics, const 
     const struct bridge_nic *const *found =
         bsearch(&key, nics->by_hwaddr, nics->count, sizeof(void *), compare_hwaddrs);
     return found != NULL ? *found : NULL;
+}
+
+int bridge_nic_read_options(struct sql *sql, int64_t instance, const char *device, struct settings *out,
+                            struct arena *arena, struct error *err)
+{
+    static const char query[] =
+        WITH_DEVICE_OPTIONS " SELECT key, value FROM own WHERE instance_id = ?1 AND name = ?2"
+                            " UNION ALL SELECT key, value FROM inherited WHERE instance_id = ?1 AND name = ?2";
+    struct sql_stmt *rows = sql_query(sql, query, "is", instance, device);
+    *out = (struct settings){0};
+    while (sql_next(rows)) {
+        settings_set(out, sql_text(rows, 0), sql_text(rows, 1), arena);
+    }
+    return sql_done(rows, err);
 }
 
 static bool is_silent(const struct lease_survey *survey, uint64_t member)

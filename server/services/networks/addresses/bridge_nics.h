@@ -21,6 +21,9 @@ int bridge_nics_read(struct sql *sql, const struct stored_network *network, cons
                      const char *project, struct bridge_nics *out, struct arena *arena, struct error *err);
 /* Returns NULL if no NIC has the MAC address. */
 const struct bridge_nic *bridge_nics_find(const struct bridge_nics *nics, const char *hwaddr);
+/* Reads the options of an instance's NIC, which may come from a profile. In a transaction. */
+int bridge_nic_read_options(struct sql *sql, int64_t instance, const char *device, struct settings *out,
+                            struct arena *arena, struct error *err);
 
 /* The questions of one call about the leases of several networks. */
 struct lease_survey {
