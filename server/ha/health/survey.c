@@ -96,11 +96,11 @@ static void note_lag(const struct instance *instance, struct instance_ages *ages
         arena, "A failover would lose up to %" PRId64 " s of its changes instead of %" PRId64 " s, because %s.",
         pace.loss_s, pace.accepted_s,
         pace.is_too_costly ? "not all its pools are on btrfs, ZFS or XFS" : "its replica updates do not keep up");
-    ages->replica_lag_advice = advise(
-        arena, "%s, or accept a longer loss with %p.",
-        pace.is_too_costly ? "Move it and its volumes to such a pool"
-                           : "Give it a less busy host, faster disks or a faster network",
-        ACTION(arena, PROTECT, .project = instance->project, .instance = instance->name, .flags = "max-loss=DURATION"));
+    ages->replica_lag_advice = advise(arena, "%s, or accept a longer loss with %p.",
+                                      pace.is_too_costly ? "Move it and its volumes to such a pool"
+                                                         : "Give it a less busy host, faster disks or a faster network",
+                                      ACTION(arena, PROTECT, .project = instance->project, .instance = instance->name,
+                                             .flags = "no-backups max-loss=DURATION"));
 }
 
 static int64_t age_s(int64_t unix_ns)

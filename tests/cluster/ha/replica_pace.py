@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator
 
 import machines
+from faults import follow_fix
 from harness import Cluster, Member, main, test, volumes_in, wait_until
 from held_jobs import Lab
 from leftovers import power_off
@@ -318,6 +319,8 @@ def short_loss_needs_a_pool_with_differences() -> None:
     assert NOT_CHEAP in host_loss(home)["summary"]
     assert "less often" in home.covey("config", "set", "db", "replica.schedule=@within 90s").stderr
     assert not problems(home, "replica")
+    home.covey("config", "set", "db", "replica.schedule=@within 5s")
+    follow_fix(home, "--yes", ends="replica", does="protect", about="instead of 5 s", DURATION="5min")
 
 
 main()
