@@ -522,7 +522,7 @@ static const struct condition_kind kinds[WARNING_KIND_END] = {
     [WARNING_POOL_UNWRITABLE] = {.check = "pool-write",
                                  .name = "Storage pool takes no writes",
                                  .fix = "Free some space or repair the disk; \"dmesg\" on {member} has the details. If "
-                                        "the pool stays read-only, reboot the host{reboot}.",
+                                        "the pool stays read-only, reboot the host.",
                                  .severity = WARNING_HIGH,
                                  .periodic = true},
     [WARNING_DISK_FAULT] = {.check = "disk-fault",
@@ -788,13 +788,8 @@ static Advice *take_action(struct subject *of)
 
 static Advice *replace_variable(struct subject *of, const char *variable)
 {
-    const char *target = resolve(of, "{target}");
     if (str_eq(variable, "{}")) {
         return take_action(of);
-    }
-    if (str_eq(variable, "{reboot}")) {
-        return target != NULL ? advise(of->arena, " with %p", ACTION(of->arena, CLUSTER_REBOOT, .member = target))
-                              : NULL;
     }
     const char *value = resolve(of, variable);
     return advise(of->arena, "%s", str_empty(value) && str_eq(variable, "{member}") ? "MEMBER" : value);

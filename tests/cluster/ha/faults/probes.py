@@ -31,8 +31,9 @@ def storage_takes_no_writes(cluster):
         first.covey("storage", "create", "tank", "btrfs", "size=256MiB", "--target", member.name)
     first.covey("storage", "create", "tank", "btrfs")
     in_mounts_of(broken, "mount", "-o", "remount,bind,ro", pool)
-    yield Finding("pool-write", "Read-only file system", member=broken, url=url)
+    problem = yield Finding("pool-write", "Read-only file system", member=broken, url=url)
     expect_wait(first, broken.name, "tank", "Read-only")
+    assert "cluster reboot" not in problem["fix"], "a rolling reboot would wait for this pool, too"
     in_mounts_of(broken, "mount", "-o", "remount,bind,rw", pool)
     in_mounts_of(broken, "fsfreeze", "--freeze", pool)
     try:
