@@ -29,7 +29,7 @@ static const struct {
     [ACTION_BACKUP_LIST] = {"backup list", "[backup_target] [object]", SHOWS},
     [ACTION_BACKUP_PRUNE] = {"backup prune", "{backup_target}", CHANGES},
     [ACTION_BACKUP_REHEARSE] = {"backup rehearse", "{backup_target} [object]", CHANGES},
-    [ACTION_BACKUP_RESTORE] = {"backup restore", "{backup_target} [object]", CHANGES},
+    [ACTION_BACKUP_RESTORE] = {"backup restore", "{backup_target} [object] [name]", CHANGES},
     [ACTION_BACKUP_TARGET_ADD] = {"backup target add", "[backup_target]", CHANGES},
     [ACTION_BACKUP_TARGET_EDIT] = {"backup target edit", "{backup_target}", CHANGES},
     [ACTION_BACKUP_VERIFY] = {"backup verify", "{backup_target} [object]", CHANGES},

@@ -5,6 +5,7 @@
 #include "scrub.h"
 #include "server/agent/storage/drivers/mirrors.h"
 #include "server/agent/system/sysfs.h"
+#include "server/model/advice.h"
 #include "server/model/storage/pool_fill.h"
 
 #include <errno.h>
@@ -270,11 +271,11 @@ static void judge_data(struct inspection *in, const struct file_system *fs)
         inspection_add_damage(
             in, arena_printf(in->arena, "%s the btrfs file system %s.", evidence, fs->mount_point),
             arena_printf(in->arena,
-                         "After a scrub, \"covey doctor\" names the damaged files of volumes, and \"dmesg | grep "
+                         "After a scrub, %s names the damaged files of volumes, and \"dmesg | grep "
                          "'BTRFS.*path'\" also others. When they are deleted or restored, also in snapshots, wait a "
                          "minute. Then have btrfs drop the deleted data with \"btrfs subvolume sync %s\" and \"btrfs "
                          "filesystem sync %s\", and run %s.",
-                         fs->word, fs->word, reset_commands(fs, in->arena)));
+                         ACTION(in->arena, DOCTOR)->text, fs->word, fs->word, reset_commands(fs, in->arena)));
         if (in->depth == 0) {
             btrfs_find_damaged_files(in, fs->fd, fs->blocks);
         }

@@ -9,7 +9,6 @@
 #include "server/core/warnings/lost_advice.h"
 #include "server/ha/replicas/rules.h"
 #include "server/model/instances/instance_type.h"
-#include "server/model/keys/project_name.h"
 
 enum { RFC3339_SIZE = 40 };
 
@@ -100,13 +99,6 @@ int newest_backup_find(struct sql *sql, enum stored_kind kind, int64_t id, struc
     return STATUS_OK;
 }
 
-const char *backup_before_option(int64_t before_ms, struct arena *arena)
-{
-    char before[RFC3339_SIZE];
-    time_rfc3339(before_ms * NS_PER_MS, before, sizeof before);
-    return before_ms != 0 ? arena_printf(arena, " --before %s", before) : "";
-}
-
 int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *backup, int64_t volume,
                                 const struct replica_status *chosen, struct arena *arena, const char **verb,
                                 struct error *err)
@@ -129,7 +121,19 @@ int newer_copies_compare_backup(struct sql *sql, const struct newest_backup *bac
     return STATUS_OK;
 }
 
-/* `volume` is 0 for the instance. The command keeps its meaning when further backups have the replica's data. */
+/* The command keeps its meaning when further backups have the replica's data. */
+static Advice *restore_as_copy(const struct stored_name *name, const struct newest_backup *backup, struct arena *arena)
+{
+    const bool is_volume = name->kind == STORED_VOLUME;
+    char before[RFC3339_SIZE];
+    time_rfc3339((backup->created_ms + 1) * NS_PER_MS, before, sizeof before);
+    return ACTION(arena, BACKUP_RESTORE, .backup_target = backup->target, .project = name->project,
+                  .instance = is_volume ? NULL : name->name, .pool = name->pool,
+                  .volume = is_volume ? name->name : NULL, .name = arena_printf(arena, "%.56s-backup", name->name),
+                  .flags = arena_printf(arena, "before=%s", before));
+}
+
+/* `volume` is 0 for the instance. */
 static int add_backup(struct sql *sql, const struct stored_name *name, int64_t volume,
                       const struct replica_status *chosen, struct arena *arena, const char **text, struct error *err)
 {
@@ -144,16 +148,14 @@ static int add_backup(struct sql *sql, const struct stored_name *name, int64_t v
     if (verb == NULL) {
         return STATUS_OK;
     }
-    const char *source =
-        volume != 0 ? shell_word(arena_printf(arena, "%s/%s", name->pool, name->name), arena) : name->name;
-    *text = arena_printf(arena,
-                         "%s %s of %s in %s %s newer than the replica on %s; \"covey backup restore %s %s "
-                         "%s%s%s\" restores a copy.",
-                         *text, volume != 0 ? arena_printf(arena, "The backup of volume %s", source) : "Its backup",
-                         time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
-                         chosen->replica->location, shell_word(backup.target, arena), source,
-                         shell_word(arena_printf(arena, "%.56s-backup", name->name), arena),
-                         project_option(name->project, arena), backup_before_option(backup.created_ms + 1, arena));
+    const char *subject = "Its backup";
+    if (volume != 0) {
+        subject = arena_printf(arena, "The backup of volume %s",
+                               shell_word(arena_printf(arena, "%s/%s", name->pool, name->name), arena));
+    }
+    *text = arena_printf(arena, "%s %s of %s in %s %s newer than the replica on %s; %s restores a copy.", *text,
+                         subject, time_text_utc(backup.created_ms * NS_PER_MS / NS_PER_S, created), backup.target, verb,
+                         chosen->replica->location, restore_as_copy(name, &backup, arena)->text);
     return STATUS_OK;
 }
 

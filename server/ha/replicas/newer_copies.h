@@ -34,7 +34,5 @@ int newest_backup_compare(struct sql *sql, struct backup_place_key one, struct b
 /* Finds the newest backup of an instance or a custom volume with the row `id`. */
 int newest_backup_find(struct sql *sql, enum stored_kind kind, int64_t id, struct arena *arena,
                        struct newest_backup *out, struct error *err);
-/* Returns the option that makes a restore ignore the backups from that time on, after a space; "" for 0. */
-const char *backup_before_option(int64_t before_ms, struct arena *arena);
 
 #endif
