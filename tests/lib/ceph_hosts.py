@@ -20,6 +20,7 @@ import time
 import harness
 import leftovers
 from background import wait_for_background
+from faults import advised_commands
 from forming import Form, write_preseed
 from guide_blocks import blocks
 from harness import ROOT, Skip, program, wait_until
@@ -359,6 +360,17 @@ def problems(member):
 def doctor(member):
     """What the doctor says about Ceph."""
     return " ".join(f"{one['description']} {one['fix']}" for one in problems(member) if one["check"] == "ceph")
+
+
+def follow_doctor(member, *more, does, about, stdin=None, **names):
+    """Like faults.follow_fix(), with Ceph's time limits. Returns the command's output."""
+    def listed():
+        return [one for one in problems(member) if one["check"] == "ceph" and about in one["description"]]
+    problem = wait_until(listed, 120, f"the doctor to say {about!r}", every=3)[0]
+    command, = advised_commands(problem, ends="ceph", does=does)
+    result = member.covey(*(names.get(word, word) for word in command), *more, stdin=stdin, seconds=SECONDS)
+    wait_until(lambda: not listed(), SECONDS, f"the end of {about!r}", every=3)
+    return result.stdout
 
 
 def current_doctor(lab):

@@ -19,6 +19,22 @@ def kill_disk(disk) -> None:
     subprocess.run(["losetup", "--set-capacity", disk.path], check=True)
 
 
+@contextlib.contextmanager
+def reported_offline(disk):
+    """In this scenario's mounts, sysfs shows a spare_disks.Disk as a SCSI disk that the kernel has given up.
+    Meanwhile no container can start, because the kernel refuses it a sysfs of which a part is hidden."""
+    directory = pathlib.Path("/sys/class/block", os.path.basename(disk.path)).resolve()
+    number = (directory / "dev").read_bytes()
+    subprocess.run(["mount", "-t", "tmpfs", "offline", directory], check=True)
+    try:
+        (directory / "dev").write_bytes(number)
+        (directory / "device").mkdir()
+        (directory / "device/state").write_text("offline\n", encoding="utf-8")
+        yield
+    finally:
+        subprocess.run(["umount", "--lazy", directory], check=True)
+
+
 def marked_data(size: int = 2 << 20) -> tuple[bytes, bytes]:
     """Returns contents for a file, and a mark that occurs only in their last block."""
     mark = os.urandom(32)

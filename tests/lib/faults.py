@@ -101,6 +101,24 @@ def follow_fix(member, *more, ends, does=None, about="", **names):
     return result
 
 
+def follow_step(member, *, ends, does, about, naming=None):
+    """Performs an action of an incident's steps, which consider more than the fix of one problem. `about` is the
+    problem's object, and `naming` the action's, if that is another."""
+    def find():
+        actions = []
+        for incident in member.rest.get("/1.0/incidents")["incidents"]:
+            actions += [one for step in incident["steps"] for one in step.get("actions", ())]
+            actions += incident.get("next_actions", ())
+        return next((one for one in actions if one["command"] == does and (naming or about) in one.values()), None)
+
+    def remaining():
+        return [one for one in member.rest.get("/1.0/cluster/problems")
+                if one["check"] == ends and one["entity_url"].endswith(f"/{about}")]
+    action = wait_until(lambda: remaining() and find(), SECONDS, f"the action {does}", every=1)
+    member.covey(*arguments(action), stdin="yes\n", seconds=SECONDS)
+    wait_until(lambda: not remaining(), SECONDS, f"the end of the problem {ends}", every=1)
+
+
 def is_about_the_test_host(problem):
     """The machine that runs the tests may lack AppArmor's tools, an ID range or disk space."""
     return (problem["check"] == "id-range" or "apparmor_parser" in problem["description"]

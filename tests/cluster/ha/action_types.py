@@ -7,20 +7,13 @@ import signal
 import subprocess
 
 import lost_hosts
-from actions import COMMANDS, TYPES, arguments
+from actions import COMMANDS, TYPES
 from background import speed_up
 from exact_copies import sql
-from faults import SECONDS, advised_commands, follow_fix
+from faults import SECONDS, advised_commands, follow_fix, follow_step
 from harness import ROOT, Cluster, client_certificate, main, test, wait_until
 from host_cluster import HostCluster
 from replicated import create, settle, shell, wait_for_updates
-
-# No scenario performs these from their fields yet. The list may only become shorter.
-WITHOUT_CASE = {
-    "backup target add", "cluster evacuate", "cluster reboot",  # each is only the first of several steps
-    "ceph add", "ceph add-cephfs", "ceph remove", "ceph remove-host", "ceph replace",  # they need Ceph's hosts
-    "cluster resume-failover", "image delete", "protect",
-}
 
 
 @test(60)
@@ -30,7 +23,7 @@ def every_type_of_action_has_a_case():
     texts = "".join(path.read_text(encoding="utf-8") for path in pathlib.Path(ROOT, "tests").glob("c*/**/*.py"))
     cases = set(re.findall(r'\bdoes="([a-z -]+)"', texts))
     changing = {command for command, row in TYPES.items() if row.effect == "CHANGES"}
-    assert changing - cases == WITHOUT_CASE, f"without a case, or listed wrongly: {(changing - cases) ^ WITHOUT_CASE}"
+    assert changing <= cases, f"without a case: {sorted(changing - cases)}"
 
 
 def run(member, *lines):
@@ -102,19 +95,6 @@ def actions_repair_instances_and_addresses():
     member.covey("cluster", "update-certificate", f"{expiring}.crt", f"{expiring}.key")
     follow_fix(member, ends="certificate", does="cluster update-certificate",
                CERT=f"{lasting}.crt", KEY=f"{lasting}.key")
-
-
-def follow_step(member, *, ends, does, about):
-    """Performs an action of an incident's steps, which consider more than the fix of one problem."""
-    def find():
-        return next((one for incident in lost_hosts.incidents(member) for step in incident["steps"]
-                     for one in step.get("actions", ()) if one["command"] == does and about in one.values()), None)
-
-    def remaining():
-        return [one for one in problems(member, ends) if one["entity_url"].endswith(f"/{about}")]
-    action = wait_until(lambda: remaining() and find(), SECONDS, f"the action {does}", every=1)
-    member.covey(*arguments(action), stdin="yes\n", seconds=SECONDS)
-    wait_until(lambda: not remaining(), SECONDS, f"the end of the problem {ends}", every=1)
 
 
 @test(400, cost="long")

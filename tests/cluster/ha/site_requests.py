@@ -1,6 +1,7 @@
 """The parts of `cluster shutdown` and `cluster reboot` that need no confirmation. These daemons run on the machine
 itself, so this file must never send one; tests/compat/systemd/whole_site.py does, on nested hosts."""
 import leftovers
+from faults import follow_step
 from harness import main, needs_covey, refused, test, wait_until
 from replicated import HEALING, SECONDS, create, fails, forecast, locations, settle, start_cluster
 
@@ -30,7 +31,7 @@ def site_requests_without_confirmation():
     wait_until(lambda: "resume-failover" in first.covey("doctor", "--details", check=False).stdout, SECONDS,
                "the advice", every=1)
     assert "resume-failover" in forecast(first, late)["db"]["reason"]
-    first.covey("cluster", "resume-failover", late.name)
+    follow_step(first, ends="instance-down", does="cluster resume-failover", about="db", naming=late.name)
     wait_until(lambda: locations(first, "Running").get("db", late.name) != late.name, SECONDS, "the failover")
     fails(first, "No shutdown", "cluster", "resume-failover", late.name)
 

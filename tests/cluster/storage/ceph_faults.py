@@ -3,7 +3,7 @@ The first host has two disks."""
 import functools
 
 import crashes
-from ceph_hosts import SECONDS, CephHosts, change, follow_manual, osds, status, wait_for_state
+from ceph_hosts import SECONDS, CephHosts, change, follow_doctor, follow_manual, osds, status, wait_for_state
 from harness import main, test, wait_until
 from namespaces import CLIENTS
 
@@ -108,7 +108,8 @@ def osd_never_starts(lab):
     assert states(lab[1])[old] == "Online"
     assert "stays osd.4" in change(lab[1], "replace", old, "/dev/sdc", "--dry-run")
     assert "osd.4 has never started" in refusal(lab[1], "replace", "osd.4", "/dev/sdd")
-    assert "Remove osd.4, which has never started." in change(lab[1], "remove", "osd.4", "--yes")
+    said = follow_doctor(lab[1], "--yes", does="ceph remove", about="osd.4 has never started")
+    assert "Remove osd.4, which has never started." in said, said
     assert not host.path("/var/lib/ceph/osd/ceph-4").exists()
     assert host.systemctl("is-active", "ceph-osd@4", check=False).stdout.strip() == "inactive"
 

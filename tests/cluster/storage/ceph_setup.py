@@ -6,8 +6,8 @@ import re
 
 import crashes
 from browser import run_script
-from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, doctor, follow_manual,
-                        obstacles, osds, run_as_root, status, wait_for_state)
+from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, doctor, follow_doctor,
+                        follow_manual, obstacles, osds, run_as_root, status, wait_for_state)
 from forming import state, unattended
 from harness import Cluster, main, needs_covey, refused, test, wait_until
 from host_cluster import run_inside
@@ -209,7 +209,8 @@ def failed_disk_is_replaced(lab):
     assert "too few copies" in forecast["ceph_outage"] and "Ceph" in forecast["instances"][0]["reason"], forecast
     is_refused(lab[1], "would keep a working disk", "ceph", "remove", osds(lab[1], lab[3])[0], "--yes")
     run_script(lab, "ceph.js", launcher=lab[1].new_namespace[:3])
-    assert "which is down" in change(lab[1], "replace", osd, "/dev/sdc", "--yes")
+    assert "which is down" in follow_doctor(lab[1], "--yes", does="ceph replace", about=f"{osd} on node2 is down",
+                                            **{"NEW-DISK": "/dev/sdc"})
     wait_for_state(lab[1], "Healthy")
     wait_for_doctor(lab[1])
     write_and_check(lab)
@@ -308,11 +309,12 @@ def dead_host_is_replaced(lab):
     name = re.search(r"covey ceph remove-host ([\w-]+)", current_doctor(lab)).group(1)
     with failing_monitor_removal(lab, takes_effect=False):
         is_refused(lab[1], "has not confirmed the removal of the monitor", "ceph", "remove-host", name, "--yes")
-    change(lab[1], "remove-host", name, "--yes")
+    follow_doctor(lab[1], "--yes", does="ceph remove-host", about=f"daemons on {name} are down")
     assert "cannot survive the loss of a host" in current_doctor(lab)
     write_and_check(lab)
     is_refused(lab[1], "contains data (ceph_bluestore)", "ceph", "add", "renamed=/dev/sdb")
-    change(lab[1], "add", "renamed=/dev/sdb", "--wipe", stdin="yes\n")
+    follow_doctor(lab[1], "--wipe", does="ceph add", about="cannot survive the loss of a host", stdin="yes\n",
+                  **{"MEMBER=DISK": "renamed=/dev/sdb"})
     assert monitors(lab[4]) == ["node1", "node4", "renamed"]
     wait_for_state(lab[1], "Healthy")
     wait_for_doctor(lab[1])

@@ -1,6 +1,6 @@
 """CephFS on the Ceph that covey sets up."""
-from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, doctor, obstacles, status,
-                        wait_for_state)
+from ceph_hosts import (SECONDS, CephHosts, change, current_doctor, debian13_packages, follow_doctor, obstacles,
+                        status, wait_for_state)
 from guide_blocks import blocks, follows_guide, take
 from harness import main, program, test, wait_until
 from host_cluster import run_inside
@@ -43,8 +43,8 @@ def manual_is_followed(lab):
 def stopped_server_is_started_again(lab):
     standby = next(host for host in lab if servers(lab[1])[host.name] == "Standby")
     standby.systemctl("stop", "ceph-mds@*")
-    wait_until(lambda: f"metadata server on {standby.name} is down" in doctor(lab[1]), 60, "the doctor", every=3)
-    assert f"Start a metadata server on {standby.name}." in change(lab[1], "add-cephfs", "--yes")
+    said = follow_doctor(lab[1], "--yes", does="ceph add-cephfs", about=f"metadata server on {standby.name} is down")
+    assert f"Start a metadata server on {standby.name}." in said, said
     assert servers(lab[1])[standby.name] == "Standby"
 
 

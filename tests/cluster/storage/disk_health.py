@@ -14,7 +14,8 @@ import silent_changes
 from background import speed_up
 from clock import Clock
 from failing_disks import (corrupt, disk_incidents, health, kill_disk, marked_data, only_disk_incident,
-                           private_scrub_results, run_advice)
+                           private_scrub_results, reported_offline, run_advice)
+from faults import advised_commands, run_fix
 from harness import Cluster, certificate_body, client_certificate, main, needs_covey, refused, test, wait_until
 from moving import create_pool
 from replicated import SECONDS, create, fails, problems, replicas, shell, wait_for_updates
@@ -187,7 +188,7 @@ def disk_health_damaged_files_are_named_with_their_owners():
 
     def damage():
         incident = only_disk_incident(first, "Known to be damaged")
-        return incident, next(one["description"] for one in incident["problems"] if one["check"] == "pool-damage")
+        return incident, problem_of(incident, "pool-damage")["description"]
     _, cause = damage()
     for words in ("/orders in the replica of instance web", "/a ?table? in instance db",
                   "in snapshot monday of instance db"):
@@ -203,6 +204,59 @@ def disk_health_damaged_files_are_named_with_their_owners():
     first.covey("config", "set", "web", "replica.members=1")
     first.covey("replica", "update", "web")
     assert copies(pool, "orders") == {orders}
+
+
+def problem_of(incident, check):
+    return next(one for one in incident["problems"] if one["check"] == check)
+
+
+@test(200, cost="long")
+@private_scrub_results()
+def disk_health_damaged_image_is_deleted():
+    needs_covey("LXD does not check disks")
+    cluster = Cluster(1, formed=False)
+    server = cluster[1]
+    pool, (data, mark) = f"{server.dir}/storage-pools/fast", marked_data()
+    server.covey("storage", "create", "other", "dir")
+    server.covey("storage", "create", "fast", "btrfs", "size=512MiB")
+    server.covey("init", "--empty", "seed", "--storage", "other")
+    (root_of(server, "seed") / "program").write_bytes(data)
+    server.covey("publish", "seed", "--alias", "marked")
+    server.covey("init", "marked", "web", "--storage", "fast")
+    server.covey("delete", "web")
+    corrupt(f"{server.dir}/disks/fast.img", mark, pool)
+    subprocess.run(["btrfs", "scrub", "start", "-B", pool], check=False)
+
+    problem = problem_of(only_disk_incident(server, "/program in the image"), "pool-damage")
+    run_fix(server, problem, ends="pool-damage", does="image delete")
+    wait_until(lambda: not copies(pool, "program"), SECONDS, "the deletion", every=0.5)
+    run_advice(health(server, "fast")["damage_fix"], "btrfs")
+    wait_until(lambda: not disk_incidents(server), SECONDS, "the end of the incident", every=0.5)
+
+
+@test(200, cost="long")
+def disk_health_member_without_a_mirror_is_evacuated():
+    """The evacuation ends the risk, and only another disk ends the fault."""
+    needs_covey("LXD does not check disks")
+    cluster = Cluster(2)
+    cluster.import_image()
+    first, home = cluster
+    disk, mount = Disk("only"), pathlib.Path(home.test.dir, "mount")
+    mount.mkdir()
+    subprocess.run(["mount", disk.path, mount], check=True)
+    (mount / "pool").mkdir()
+    add_pool(cluster, "plain", "dir", "source=", f"source={mount}/pool")
+    create(home, "db", "--storage", "plain", count=0)
+
+    with reported_offline(disk):
+        problem = problem_of(only_disk_incident(first, "without a replica: db."), "disk-fault")
+        command, = advised_commands(problem, ends="disk-fault", does="cluster evacuate")
+        first.covey(*command, stdin="yes\n", seconds=SECONDS)
+        assert first.rest.get("/1.0/instances/db")["location"] == first.name
+        wait_until(lambda: "at risk" not in str(only_disk_incident(first, "offline")), SECONDS, "the end of the risk",
+                   every=0.5)
+    wait_until(lambda: not disk_incidents(first), SECONDS, "the end of the incident", every=0.5)
+    subprocess.run(["umount", "--lazy", mount], check=True)
 
 
 @test(200, cost="long")

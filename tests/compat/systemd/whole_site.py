@@ -1,10 +1,12 @@
 """`cluster shutdown` and `cluster reboot` on nested hosts with systemd."""
 import json
 import re
+import shlex
 import time
 
 import guide_blocks
 from ceph_hosts import ARGUMENTS, NO_MODULES, Disk
+from faults import advised_commands
 from harness import main, test, wait_until
 from site_hosts import APT_INSTALL, SECONDS, Site
 
@@ -277,6 +279,26 @@ def cluster_reboot():
     events = sorted((float(line.split()[0]), number) for number in site.numbers for line in site.output(
         number, "journalctl -u covey -o short-unix | grep -E 'site.power|daemon.ready' | tail -n 2").splitlines())
     assert [number for _, number in events[::2]] == [number for _, number in events[1::2]], "reboots have overlapped"
+
+
+@nested
+def cluster_reboot_brings_a_missing_module():
+    """As after a kernel upgrade, host2 cannot load a module until its next boot, which empties /run."""
+    site = Site(3)
+    site.run(2, """cat >/usr/local/sbin/ip <<END
+#!/bin/sh
+[ -e /run/old-kernel ] && [ "\\$*" = "link add probe0 type bridge" ] && exit 2
+exec $(command -v ip) "\\$@"
+END
+chmod +x /usr/local/sbin/ip; touch /run/old-kernel; systemctl restart covey""")
+
+    def listed():
+        problems = json.loads(site.run(1, "covey query /1.0/cluster/problems").stdout)
+        return [one for one in problems if "lacks bridge" in one["description"]]
+    problem, = wait_until(listed, SECONDS, "the missing module", every=2)
+    command, = advised_commands(problem, ends="kernel", does="cluster reboot")
+    site.run(1, f"covey {shlex.join(command)} --yes", seconds=3 * SECONDS)
+    wait_until(lambda: not listed(), SECONDS, "the end of the problem", every=2)
 
 
 @nested

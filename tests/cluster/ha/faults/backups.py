@@ -36,13 +36,24 @@ def earlier_version_has_stored_a_target_without_a_key(cluster):
     directory = pathlib.Path(member.test.dir, "plain")
     directory.mkdir()
     (directory / "covey-backup-target").touch()
-    member.covey("admin", "sql", "global",
-                 f"INSERT INTO config (key, value) VALUES ('backups.target.plain.directory', '{directory}')")
-    member.covey("config", "set", "backups.target.plain.grace_period=90")
-    problem = yield Finding("backup-unencrypted", '"plain" has no encryption_key')
+
+    def store_target():
+        member.covey("admin", "sql", "global",
+                     f"INSERT INTO config (key, value) VALUES ('backups.target.plain.directory', '{directory}')")
+        member.covey("config", "set", "backups.target.plain.grace_period=90")
+        return Finding("backup-unencrypted", '"plain" has no encryption_key')
+    problem = yield store_target()
     run_fix(member, problem, ends="backup-unencrypted", does="backup target edit")
     yield
     member.covey("backup", "target", "remove", "plain")
+
+    problem = yield store_target()
+    sealed = pathlib.Path(member.test.dir, "sealed")
+    sealed.mkdir()
+    run_fix(member, problem, "sealed", str(sealed), ends="backup-unencrypted", does="backup target add")
+    member.covey("backup", "target", "remove", "plain")
+    yield
+    member.covey("backup", "target", "remove", "sealed")
 
 
 @fault("backup-damage", "backup-maintenance", lab="restic")
