@@ -36,7 +36,7 @@ EXEMPT = (
     "proto/rpc/response_warnings.c", "server/core/operations/warn.c", "client/lib/warnings.c",
     # In these, a warning is a stored condition or a disk's health, and belongs to no request.
     "server/ha/alerts/", "server/ha/incidents/", "server/agent/disks/smart.c", "client/cli/commands/noun.c",
-    "client/cli/commands/warning.c", "client/cli/core/complete.c", "client/cli/core/call.c")
+    "client/cli/commands/warning.c", "client/cli/core/complete.c")
 
 STRING = r'"(?:[^"\\\n]|\\.)*"'
 TOKEN = re.compile(rf"{STRING}|'(?:[^'\\\n]|\\.)+'|/\*.*?\*/|//[^\n]*", re.S)

@@ -67,7 +67,7 @@ static void add_common(const struct cli *cli, const struct covey_client *client,
         json_object_set_new(request, "all-projects", json_true());
 }
 
-/* By the cause: the word in the methods about such an object, and the field that names it in other requests. */
+/* By the cause: a part of the names of the methods about such an object, and the field that names it in other requests. */
 static const struct {
     const char *word, *field;
 } missing_objects[] = {
@@ -79,7 +79,7 @@ static const struct {
     [CAUSE_NO_PEER] = {"NetworkPeer", ""},          [CAUSE_NO_POOL] = {"StoragePool", ""},
     [CAUSE_NO_BACKUP] = {"InstanceBackup", ""},     [CAUSE_NO_CLUSTER_GROUP] = {"ClusterGroup", ""},
     [CAUSE_NO_CERTIFICATE] = {"Certificate", ""},   [CAUSE_NO_LOGIN] = {"Login", ""},
-    [CAUSE_NO_OPERATION] = {"Operation", ""},       [CAUSE_NO_WARNING] = {"Warning", ""},
+    [CAUSE_NO_OPERATION] = {"Operation", ""},       [CAUSE_NO_WARNING] = {"Warn", ""},
 };
 
 /* "Image not found" says which one, when it is what the method is about: `Image "busybx" not found`. */
