@@ -104,7 +104,7 @@ static const struct {
     [ACTION_VOLUME_FILE_PULL] = {"storage volume file pull", "{pool} {volume}/PATH .", SHOWS},
     [ACTION_VOLUME_RESTORE] = {"storage volume restore", "{pool} {volume} {name}", CHANGES},
     [ACTION_WARNING_DELETE] = {"warning delete", "{name}", CHANGES},
-    [ACTION_WARNING_LIST] = {"warning list", "-c omF", SHOWS},
+    [ACTION_WARNING_LIST] = {"warning list", "--all -c SomF", SHOWS},
     [ACTION_ZONE_RECORD_DELETE] = {"network zone record delete", "{name} {part:RECORD}", CHANGES},
     [ACTION_ZONE_RECORD_EDIT] = {"network zone record edit", "{name} {part:RECORD}", OPENS_EDITOR},
     [ACTION_ZONE_RECORD_LIST] = {"network zone record list", "{name}", SHOWS},
