@@ -60,7 +60,10 @@ static const char *describe_gaps(const struct failover_switch *over, const struc
 static const char *describe(const struct failover_switch *over, const struct replica_status *chosen, int64_t loss_s)
 {
     struct arena *arena = over->arena;
-    const char *moved = arena_printf(arena, "Instance \"%s" MOVED_TO "%s with %s", over->was->name,
+    const char *project = over->was->project;
+    const char *noun =
+        str_eq(project, "default") ? "Instance" : arena_printf(arena, "In project %s, instance", project);
+    const char *moved = arena_printf(arena, "%s \"%s" MOVED_TO "%s with %s", noun, over->was->name,
                                      chosen->replica->location, describe_data(over, chosen, loss_s));
     if (over->gone) {
         return chosen->lossless
