@@ -1,6 +1,7 @@
 """`covey status`, the doctor and the alerts show one incident for one cause, and none for a planned reboot."""
 import json
 import os
+import re
 import shutil
 import signal
 
@@ -109,18 +110,25 @@ def incident_keeps_its_lost_data_when_it_is_acknowledged():
     needs_covey("LXD has no incidents")
     cluster, web = replicated.start_cluster(replicated.HEALING), WebReceiver()
     asked, dead = cluster.leader(), cluster.followers()[0]
-    replicated.create(dead, "db", count=1)
-    dead.covey("start", "--all")
-    dead.covey("replica", "update", "db")
+    asked.covey("project", "create", "team", "-c", "features.images=false", "-c", "features.profiles=false")
+    projects = [("--project", name) for name in ("default", "team")]
+    for project in projects:
+        replicated.create(dead, "db", *project, count=1)
+        dead.covey("start", "db", *project)
+        dead.covey("replica", "update", "db", *project)
     replicated.settle(dead)
     add_receiver(asked, web, "moderate")
     dead.kill()
+    await_status(asked, "both failovers", lambda shown: any(len(one["lost"]) == 2 for one in serious(shown)))
     wait_until(lambda: web.alerts("/hook", "failover"), 2 * SECONDS, "the alert")
 
     def expect_loss():
         incident, = (one for one in serious(asked.rest.get("/1.0/incidents")) if one["lost"])
         text = printed(asked, "doctor")
         assert incident["acknowledged"] and "Lost: " in text and "covey file pull db-lost/" in text, incident
+        assert 'Lost: Instance "db" moved' in text and 'Lost: In project team, instance "db" moved' in text, text
+        listing = re.search(r'"covey (warning list[^"]*)" has each fix', text)[1].split()
+        assert "covey delete db-lost --project team" in asked.covey(*listing, "--format", "csv").stdout
         assert {"delete", "file pull"} <= {one["command"] for step in incident["steps"]
                                            for one in step.get("actions", [])}, incident
         return incident
@@ -129,6 +137,9 @@ def incident_keeps_its_lost_data_when_it_is_acknowledged():
     assert f"  Acknowledge: covey doctor --acknowledge {incident['id']}\n" in printed(asked, "doctor")
     next(one for one in cluster.running() if one is not asked).covey("doctor", "--acknowledge", incident["id"])
     assert not expect_loss().get("closed") and all(one["acknowledged"] for one in serious(status(asked)))
+    for one in status(asked)["incidents"]:  # also those about the test's host
+        asked.covey("doctor", "--acknowledge", one["id"])
+    assert printed(asked, "status").startswith("The cluster has only acknowledged incidents.")
 
     dead.start()
     cluster.wait_online()
@@ -138,9 +149,10 @@ def incident_keeps_its_lost_data_when_it_is_acknowledged():
     assert not [one for message in web.messages("/hook") for one in message["alerts"] if "worse" in one["note"]]
     report = asked.covey("doctor", "--format", "json", check=False)
     assert report.returncode == (len(json.loads(report.stdout)["incidents"]) > 1), report
-    asked.covey("delete", "db-lost")
+    for project in projects:
+        asked.covey("delete", "db-lost", *project)
+        dead.covey("stop", "db", "--force", *project)
     await_status(asked, "the end of the report", lambda shown: not serious(shown))
-    dead.covey("stop", "--all", "--force")
 
 
 @test(300, cost="long")

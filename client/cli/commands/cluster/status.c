@@ -56,8 +56,13 @@ static void print_verdict(const json_t *status)
         at++;
     }
     const bool is_incomplete = *json_text(status, "incomplete") != '\0';
-    line_printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server",
-                is_incomplete && str_eq(verdicts[at].health, "healthy") ? "reports no incident" : verdicts[at].text);
+    const char *text = verdicts[at].text;
+    if (str_eq(verdicts[at].health, "healthy") && json_array_size(json_object_get(status, "incidents")) > 0) {
+        text = "has only acknowledged incidents";
+    } else if (str_eq(verdicts[at].health, "healthy") && is_incomplete) {
+        text = "reports no incident";
+    }
+    line_printf("The %s %s.\n", is_set(status, "clustered") ? "cluster" : "server", text);
     if (is_incomplete) {
         line_printf("%s\n", json_text(status, "incomplete"));
     }
