@@ -23,7 +23,7 @@ import importlib.util
 import os
 import time
 
-from actions import arguments
+from advised_actions import arguments
 from harness import ROOT, wait_until
 
 SECONDS = 120

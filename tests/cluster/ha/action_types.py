@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 import lost_hosts
-from actions import COMMANDS, TYPES
+from advised_actions import COMMANDS, TYPES
 from background import speed_up
 from exact_copies import sql
 from faults import SECONDS, advised_commands, follow_fix, follow_step

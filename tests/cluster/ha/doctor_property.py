@@ -4,7 +4,7 @@ its faults share."""
 import pathlib
 import re
 
-from actions import COMMANDS, TYPES
+from advised_actions import COMMANDS, TYPES
 from background import speed_up
 from clock import Clock
 from faults import load_faults, run_faults
