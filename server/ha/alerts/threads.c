@@ -143,6 +143,20 @@ static bool has_moved(const struct thread *thread, const Covey__V1__Warning *war
     return false;
 }
 
+/* A pool that could not be written is absent after the reboot that replaces its disk. */
+static bool was_unusable(const struct thread *thread, const struct alert_condition *condition)
+{
+    for (size_t i = 0; i < thread->open_count && condition->identity.kind == WARNING_POOL_UNAVAILABLE; i++) {
+        const Covey__V1__Alert *sent = thread->open[i];
+        if (str_eq(sent->check, condition_kind(WARNING_POOL_UNWRITABLE)->check) &&
+            str_eq(sent->entity_url, condition->warning->entity_url) &&
+            str_eq(sent->location, condition->warning->location)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool thread__is_recovery(const struct alert_condition *condition)
 {
     return condition->identity.kind == WARNING_AWAITS_RESTORE || condition->identity.kind == WARNING_REPLICA_STARTED;
@@ -154,6 +168,9 @@ bool thread__has_news(const struct thread *thread, const struct alert_condition 
     const char *check = condition->warning->check;
     if (thread__is_recovery(condition)) {
         return condition->awaits_person || condition->lost_data;
+    }
+    if (was_unusable(thread, condition)) {
+        return false;
     }
     if (identity->severity > thread->severity || identity->escalation > thread->escalation) {
         return true;

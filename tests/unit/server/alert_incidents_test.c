@@ -358,6 +358,20 @@ static void effect_that_outlasts_its_cause_is_sent(void **state)
     assert_string_equal(world.messages[3]->subject, "[shop] Ended: Instance should run but does not (a-app on node1)");
 }
 
+static void replacement_of_a_dead_disk_is_not_worse(void **state)
+{
+    begin(WARNING_POOL_UNWRITABLE, "node1", POOL, "");
+    begin(WARNING_DISK_FAULT, "node1", POOL, "");
+    pass(MINUTE);
+    begin(WARNING_POOL_UNAVAILABLE, "node1", POOL, "");
+    pass(STEP_S);
+    end(WARNING_POOL_UNWRITABLE);
+    pass(5 * MINUTE);
+    end(0);
+    pass(10 * MINUTE);
+    expect_messages("HE", NULL);
+}
+
 static void incidents_at_the_same_time_keep_their_subjects(void **state)
 {
     begin(WARNING_POOL_UNAVAILABLE, "node1", POOL, "");
@@ -597,6 +611,7 @@ int main(void)
         TEST(each_cause_is_one_incident_under_one_subject),
         TEST(each_kind_is_one_incident_under_one_subject),
         TEST(effect_that_outlasts_its_cause_is_sent),
+        TEST(replacement_of_a_dead_disk_is_not_worse),
         TEST(incidents_at_the_same_time_keep_their_subjects),
         TEST(many_incidents_at_once_share_a_message),
         TEST(lost_data_and_a_second_failure_are_sent),
