@@ -4,7 +4,7 @@ import type { ComponentChildren, JSX } from "preact";
 import { Advice, ManualLink } from "../../components/advice";
 import { Card, Notice } from "../../components/basics";
 import { Action } from "../../components/feedback";
-import { apiUrl, change, segments } from "../../data/api";
+import { apiUrl, post, segments } from "../../data/api";
 import { capitalize, formatSource, formatUtc, plural } from "../../data/format";
 import { useResource } from "../../data/resource";
 import { linkToObject } from "../../data/route";
@@ -140,9 +140,7 @@ export function Story({ incident, planned }: { incident: Incident; planned?: boo
         <small>{capitalize(details.filter(Boolean).join("; "))}</small>
         {!planned && !incident.acknowledged && warnings.length > 0 && (
           <span class="actions">
-            <Action run={() => change("POST", apiUrl(segments`/incidents/${incident.id}/acknowledge`), {})}>
-              Acknowledge
-            </Action>
+            <Action run={() => post(apiUrl(segments`/incidents/${incident.id}/acknowledge`))}>Acknowledge</Action>
           </span>
         )}
       </header>
