@@ -28,7 +28,11 @@ Advice *advise_action(const struct advised_action *action, struct arena *arena);
 
 /* A string literal without a command. It needs no arena. */
 #define PLAIN_ADVICE(literal)                                                                                          \
-    (&(static Advice){PROTOBUF_C_MESSAGE_INIT(&covey__v1__advice__descriptor), .text = "" literal, .last_resort = ""})
+    ({                                                                                                                 \
+        static Advice plain_advice = {PROTOBUF_C_MESSAGE_INIT(&covey__v1__advice__descriptor), .text = "" literal,     \
+                                      .last_resort = ""};                                                              \
+        &plain_advice;                                                                                                 \
+    })
 
 /* Appends the item to a list, which may be NULL, unless the list has it already. */
 Advice *advice_join(const Advice *list, const char *separator, const Advice *item, struct arena *arena);
