@@ -189,7 +189,10 @@ int transfer_end(struct transfer *transfer, int status, struct error *err)
         return status;
     }
     if (transfer->member != 0) { /* a rebalance has none. Without this write, the effects are only reported sooner. */
-        struct turn turn = {.transfer = transfer, .why = status == STATUS_OK || op_cancelled(transfer->op) ? NULL : err};
+        struct turn turn = {.transfer = transfer};
+        if (status != STATUS_OK && !op_cancelled(transfer->op)) {
+            turn.why = err;
+        }
         (void)daemon_write(the_daemon, NULL, write_end, &turn, NULL, NULL, NULL, ERROR_IGNORED);
     }
     const int published = outcomes_publish(&transfer->outcomes, transfer->op, status == STATUS_OK ? err : ERROR_IGNORED);
