@@ -106,7 +106,8 @@ def incident_messages_of_a_host_that_returns():
         incident = watch.await_incident(f"{away.name} is offline", names)
         assert incident["affected"] == names and incident["manual"] == "reference/conditions.md#member", incident
         assert incident["steps"][-1]["actions"] == [
-            {"command": "cluster remove", "member": away.name, "flags": ["force", "host-is-off"]}], incident
+            {"command": "cluster remove", "member": away.name, "flags": ["force", "host-is-off"], "last_resort": True,
+             "command_line": f"covey cluster remove --force --host-is-off {away.name}"}], incident
         brief, full = (watch.asked.covey("doctor", *flags, check=False).stdout for flags in ((), ("--details",)))
         assert f"Fix: Bring {away.name} back" in brief and "/conditions.md#member" in brief, brief
         assert "cluster remove" not in brief and "--details" in brief and "Last resort: " in full, (brief, full)
@@ -172,8 +173,8 @@ def incident_messages_of_a_full_pool():
         create_replicated(home, new, "--storage", "small")
         in_mounts_of(member, "sh", "-c", f"cat /dev/zero >{disk}/filler 2>&-; sync -f {disk}")
         incident = watch.await_incident(title, names)
-        assert {"command": "storage set", "pool": "small", "member": member.name,
-                "config": {"size": ""}} in incident["steps"][0]["actions"], incident
+        offered = [(one["command"], one["pool"], one["member"]) for one in incident["steps"][0]["actions"]]
+        assert offered == [("storage info", "small", member.name)], incident  # this pool has no size to raise
         leader = cluster.leader()
         leader.stop()  # another member takes over
         leader.start()

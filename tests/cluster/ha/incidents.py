@@ -85,7 +85,7 @@ def incident_of_a_dead_host_ends_by_its_advice():
     assert shown["health"] == "attention" and states(shown)[dead.name] == "offline", shown
     assert '"db" moved to' in incident["lost"][0]["text"] and "moved db to" in incident["done"][0]["text"], incident
     *steps, deletion, last = incident["steps"]
-    assert last["destructive"] and "only there: db-lost and web." in last["text"], last
+    assert last["destructive"] and "only there: web." in last["text"] and "too: db-lost." in last["text"], last
     assert f"Later writes are missing; they are on {dead.name}, in" in incident["lost"][0]["text"], incident
     assert f'When {dead.name} is back, run "covey file pull db-lost/PATH ." to copy what you need' in str(steps), steps
     assert deletion["destructive"] and '"covey delete db-lost"' in deletion["text"], deletion

@@ -242,7 +242,7 @@ def replica_volumes():
     assert disk_usage(leader) == used
     wait_until(lambda: any('volumes "data-lost", "logs-lost"' in one["last_message"]
                            for one in rest.get("/1.0/warnings?recursion=1")), 30, "the warning")
-    await_advice(leader, "only there: db-lost, and the custom volumes default/logs-lost and fast/data-lost. ")
+    await_advice(leader, "copies are deleted too: db-lost, default/logs-lost and fast/data-lost.")
     await_advice(leader, '"covey file pull db-lost/PATH ." or "covey storage volume file pull fast data-lost/PATH ."')
     await_advice(leader, '"covey delete db-lost", and then "covey storage volume delete fast data-lost" and '
                          '"covey storage volume delete default logs-lost". ')
