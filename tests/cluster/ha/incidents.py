@@ -253,7 +253,7 @@ def incident_of_a_pool_is_sent_again_when_it_is_full():
     incident, = serious(shown)
     assert incident["title"] == "Storage pool is short of space (small)" and not incident["acknowledged"], incident
     assert incident["steps"][-1]["destructive"] and not shown["clustered"], shown
-    assert '"covey storage set small size=SIZE"' in incident["steps"][0]["text"], incident
+    assert "Enlarge its disk" in incident["steps"][0]["text"], incident
     printed(member, "doctor")
 
     in_mounts_of(member, "rm", f"{disk}/first", f"{disk}/second")
