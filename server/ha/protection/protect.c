@@ -33,20 +33,21 @@ bool protection__has_backup_options(const Covey__V1__ProtectInstancesRequest *re
     return request->backup_keep != 0 || !str_empty(request->backup_target) || !str_empty(request->backup_schedule);
 }
 
+/* This function and the next add to an error that is already set. */
 static int offer_only_backups(const struct protection_plan *plan, struct error *err)
 {
-    if (!plan->shown->backups || protection__has_failover_options(plan->request)) {
-        return (int)err->code;
+    if (plan->shown->backups && !protection__has_failover_options(plan->request)) {
+        return error_offer(err, OPTION_NO_FAILOVER, "to set up only backups, leave failover out[ ({})]");
     }
-    return error_offer(err, OPTION_NO_FAILOVER, "to set up only backups, leave failover out[ ({})]");
+    return (int)err->code;
 }
 
 static int offer_only_failover(const struct protection_plan *plan, struct error *err)
 {
-    if (!plan->shown->failover || protection__has_backup_options(plan->request)) {
-        return (int)err->code;
+    if (plan->shown->failover && !protection__has_backup_options(plan->request)) {
+        return error_offer(err, OPTION_NO_BACKUPS, ", or leave backups out[ ({})]");
     }
-    return error_offer(err, OPTION_NO_BACKUPS, ", or leave backups out[ ({})]");
+    return (int)err->code;
 }
 
 static const char *value_of(const struct protection_step *step, const char *key)

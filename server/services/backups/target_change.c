@@ -234,10 +234,10 @@ static int check_members(struct draft *draft, bool is_new, bool force, struct er
                                   force, err) == STATUS_OK) {
         return STATUS_OK;
     }
-    if ((is_new || draft->unmarked) && !any_member_passes(draft)) {
-        return (int)err->code;
+    if ((!is_new && !draft->unmarked) || any_member_passes(draft)) {
+        return error_offer(err, OPTION_SAVE_UNTESTED, "{} saves the target anyway");
     }
-    return error_offer(err, OPTION_SAVE_UNTESTED, "{} saves the target anyway");
+    return (int)err->code;
 }
 
 /* Returns why the target cannot have the format restic, or NULL. */

@@ -52,9 +52,10 @@ static int add_acls(struct sql *sql, int64_t project, const struct settings *use
         }
         filter->acls = arena_grow(arena, (void *)filter->acls, filter->count, sizeof(void *));
         filter->acls[filter->count] = acl_read(name, content, arena, err);
-        if (filter->acls[filter->count++] == NULL) {
+        if (filter->acls[filter->count] == NULL) {
             return (int)err->code;
         }
+        filter->count++;
     }
     const char *action = settings_get(user, "security.acls.default.ingress.action");
     filter->allows_by_default = action != NULL ? str_eq(action, "allow") : filter->allows_by_default;
