@@ -38,7 +38,7 @@ struct round {
     struct mismatch *list; /* sorted by ID */
     size_t count;
     bool is_incomplete; /* a member was not in service */
-    bool is_early;      /* a member that is online has not reported yet, or a mismatch is too recent to judge */
+    bool is_early;      /* a member that is online has not reported yet, or a mismatch is too recent to count */
 };
 
 static struct {
